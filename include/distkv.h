@@ -622,7 +622,7 @@ distkv_error *distkv_options_set_disk_reserve(distkv_options *options,
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
 distkv_error *distkv_options_set_snapshot_rate(distkv_options *options,
-                                               uint64_t bytes_a_second);
+                                               uint64_t bytes_per_second);
 
 /**
  * Node: the rate limit for background disk writes, in bytes per second. 1 MiB to 16 GiB. Default: 256 MiB.
@@ -630,7 +630,7 @@ distkv_error *distkv_options_set_snapshot_rate(distkv_options *options,
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
 distkv_error *distkv_options_set_compaction_rate(distkv_options *options,
-                                                 uint64_t bytes_a_second);
+                                                 uint64_t bytes_per_second);
 
 /**
  * Node: milliseconds between Raft heartbeats, 10 to a third of the election timeout; keep it above the
@@ -666,7 +666,7 @@ distkv_error *distkv_options_set_moves_per_node(distkv_options *options,
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
 distkv_error *distkv_options_set_move_rate(distkv_options *options,
-                                           uint64_t bytes_a_second);
+                                           uint64_t bytes_per_second);
 
 /**
  * Tuning: pauses rebalancing. Moves in flight finish, and no new ones start. Default: unchanged (false in
@@ -869,6 +869,17 @@ distkv_future *distkv_node_open_async_v(uint32_t api_version,
                                         const distkv_options *options);
 
 /**
+ * Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
+ * is closed when the future is freed.
+ *
+ * @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
+ *             distkv_node_free.
+ * @return As distkv_node_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_node(const distkv_future *future,
+                                     distkv_node **node);
+
+/**
  * The node's id: 16 hexadecimal digits, NUL-terminated.
  *
  * @param id Receives the text. It belongs to the node and is valid until distkv_node_free.
@@ -1018,6 +1029,15 @@ distkv_error *distkv_client_open_v(uint32_t api_version,
 distkv_future *distkv_client_open_async_v(uint32_t api_version,
                                           const char *endpoints,
                                           const distkv_options *options);
+
+/**
+ * Takes the result of distkv_client_open_async. Blocks until the future is complete.
+ *
+ * @param client Receives the client, NULL on failure. Free it with distkv_client_free.
+ * @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_client(const distkv_future *future,
+                                       distkv_client **client);
 
 /**
  * Sets the value of a key, and blocks until the write is committed by a quorum of the key's replicas.
@@ -1636,6 +1656,17 @@ distkv_error *distkv_transaction_abort(const distkv_transaction *transaction,
  * @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
  */
 distkv_future *distkv_transaction_abort_async(const distkv_transaction *transaction);
+
+/**
+ * Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
+ * is complete. Since API version 4.
+ *
+ * @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
+ */
+distkv_error *distkv_future_get_transaction(const distkv_future *future,
+                                            distkv_transaction **next);
 
 /**
  * Frees a transaction without blocking. If no commit was started, nothing is written. NULL does nothing; neither
@@ -2843,7 +2874,7 @@ distkv_error *distkv_options_set_stop_timeout_ms(distkv_options *options,
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
  * the new value. An absent key counts as 0.
  *
- * The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is set
+ * The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is set
  * only if the key has no expiry yet, so later increments do not extend it.
  *
  * DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
@@ -3093,8 +3124,8 @@ distkv_future *distkv_client_enqueue_many_async(const distkv_client *client,
 
 /**
  * Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of either,
- * so the call can be repeated after a timeout. The window starts when the job is added, and goes on when it is
- * done.
+ * so the call can be repeated after a timeout. The window starts when the job is added, and continues after it
+ * is done.
  *
  * DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
  * distkv_client_enqueue does. Since API version 13.
@@ -4207,26 +4238,6 @@ distkv_error *distkv_future_on_ready(const distkv_future *future,
 distkv_error *distkv_future_error(const distkv_future *future);
 
 /**
- * Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
- * is closed when the future is freed.
- *
- * @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
- *             distkv_node_free.
- * @return As distkv_node_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
- */
-distkv_error *distkv_future_get_node(const distkv_future *future,
-                                     distkv_node **node);
-
-/**
- * Takes the result of distkv_client_open_async. Blocks until the future is complete.
- *
- * @param client Receives the client, NULL on failure. Free it with distkv_client_free.
- * @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
- */
-distkv_error *distkv_future_get_client(const distkv_future *future,
-                                       distkv_client **client);
-
-/**
  * Takes the result of distkv_client_put_async or distkv_client_update_async. Blocks until the future is
  * complete.
  *
@@ -4321,17 +4332,6 @@ distkv_error *distkv_future_get_integer(const distkv_future *future,
  */
 distkv_error *distkv_future_get_count(const distkv_future *future,
                                       uint64_t *count);
-
-/**
- * Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
- * is complete. Since API version 4.
- *
- * @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
- * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
- * Thread-safe.
- */
-distkv_error *distkv_future_get_transaction(const distkv_future *future,
-                                            distkv_transaction **next);
 
 /**
  * Cancels a call: its future fails with DISTKV_CANCELLED unless it is already complete. A write already sent

@@ -1,5 +1,5 @@
-//! Checks the target, and turns `proto/` into Rust, without a system `protoc`.
-#![allow(clippy::print_stdout)] // it is how a build script talks to cargo
+//! Checks the target, and generates Rust code from `proto/` without a system `protoc`.
+#![allow(clippy::print_stdout)] // cargo reads directives from stdout
 
 use std::error::Error;
 use std::path::Path;
@@ -28,11 +28,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo:rerun-if-changed={}", root.join(file).display());
     }
     let descriptors = protox::compile(FILES, [root])?;
-    // What clients ask the server for that know nothing of these files.
+    // The descriptor set for gRPC server reflection.
     let out = std::env::var("OUT_DIR")?;
     std::fs::write(Path::new(&out).join("descriptors.bin"), descriptors.encode_to_vec())?;
     std::fs::write(Path::new(&out).join("schema.rs"), schema(&descriptors.encode_to_vec())?)?;
-    // `Bytes` are slices of the buffer that was received: a value is not copied on its way in.
+    // `Bytes` fields are slices of the receive buffer, so decoding does not copy values.
     tonic_prost_build::configure()
         .bytes(".")
         // By far the largest reply, and a rare one: inline, it would set the size of every frame.

@@ -18,7 +18,7 @@ host=$(rustc +nightly -vV | sed -n 's/^host: //p')
 # Miri has no signals and no network, so what needs a node is left out; and one that leaks on purpose.
 CARGO_TARGET_DIR=$cache/miri MIRIFLAGS=-Zmiri-disable-isolation \
     cargo +nightly miri test --locked -p distkv-c --no-default-features --lib -- \
-    bytes:: call_options:: error:: handles:: options:: --skip and_is_leaked
+    bytes:: call_options:: error:: handles:: options:: --skip and_leaks
 
 # The standard library has to be built with it, or each of its locks looks like a race.
 CARGO_TARGET_DIR=$cache/races RUSTFLAGS=-Zsanitizer=thread TSAN_OPTIONS=halt_on_error=1 \

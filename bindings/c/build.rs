@@ -1,12 +1,11 @@
-//! What the linker must know of the shared library.
+//! Linker flags for the shared library.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     if std::env::var("CARGO_CFG_TARGET_OS").as_deref() == Ok("linux") {
-        // The name that programs remember: it changes only when the ABI breaks.
+        // The soname changes only when the ABI breaks.
         println!("cargo::rustc-cdylib-link-arg=-Wl,-soname,libdistkv.so.0");
-        // The library's threads may still be on their way out when a host calls dlclose: never unmap
-        // the code under them.
+        // The library's threads may still be exiting when the host calls dlclose, so never unmap it.
         println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete");
     } else if std::env::var("CARGO_CFG_TARGET_VENDOR").as_deref() == Ok("apple") {
         // The default is the path in the build directory. A library with thread-local variables is never unloaded there.

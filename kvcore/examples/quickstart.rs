@@ -1,4 +1,4 @@
-//! A store in this process, its data in `./data`.
+//! Runs an embedded store with its data in `./data`.
 
 #![allow(clippy::print_stdout)]
 

@@ -17,6 +17,7 @@ pub mod partition;
 pub mod placement;
 #[doc(hidden)]
 pub mod raft;
+mod renamed;
 #[doc(hidden)]
 pub mod rpc;
 #[doc(hidden)]

@@ -48,7 +48,7 @@ class ForwardedMethods:
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
 
-        The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+        The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
         set only if the key has no expiry yet, so later increments do not extend it.
 
         InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
@@ -146,8 +146,8 @@ class ForwardedMethods:
         timeout: Duration | None = None,
     ) -> str:
         """Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
-        either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
-        when it is done.
+        either, so the call can be repeated after a timeout. The window starts when the job is added, and
+        continues after it is done.
 
         InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does."""
         result: str = await self._client.enqueue_once(queue, value, key, window=window, delay=delay, timeout=timeout)

@@ -154,17 +154,15 @@ def verify_backup(path: FilePath) -> BackupInfo:
     """
 
 def close_all() -> None:
-    """Closes every handle that is still open, the youngest first: clients before the nodes they were
-    made from. The package calls it when the interpreter ends.
-    """
+    """Closes all open handles, newest first, so that clients close before their nodes. Called at interpreter exit."""
 
 def close_before_uwsgi_reload() -> None:
-    """Has uWSGI's master close all clients and nodes before it exits or reloads. A reload would close their file descriptors
+    """Makes uWSGI's master close all clients and nodes before it exits or reloads. A reload would close their file descriptors
     while they run. Does nothing in other programs.
     """
 
 def run(arguments: Sequence[str]) -> int:
-    """Does what the command line says, whose first word is the program's name; what the process is to exit with."""
+    """Runs the CLI and returns its exit code. The first argument is the program name."""
 
 def take_logs(debug: bool) -> list[tuple[str, int, str]] | None:
     """Takes the queued records as `(logger, level, message)`, and sets whether debug records are captured from now on.
@@ -175,7 +173,7 @@ def logs_draining() -> bool:
     """Whether the polling thread still runs although no node or client is open."""
 
 def end_logs() -> bool:
-    """Lets the polling thread end whatever is still open. Returns whether it runs."""
+    """Lets the polling thread exit even if sources are still open. Returns whether it is running."""
 
 def wait_for_logs() -> None:
     """Waits without the GIL for a record, or for the end of the last source. A debug record counts, because the program may
@@ -195,9 +193,7 @@ def warn_of_deleting(key: bytes) -> None:
     """Logs the core's warning, as `clear` does, if a mapping has deleted a key of a lock or a job."""
 
 def _panic(client: Client | None = None) -> None:
-    """Panics, for the tests that a panic is raised as `InternalError`: on the thread that calls, or, with a client, in
-    the middle of the core.
-    """
+    """Panics on the calling thread, or with a client inside the core. Tests check that this raises `InternalError`."""
 
 @final
 class Wakeups:
@@ -213,8 +209,8 @@ class Wakeups:
 
 @final
 class Awaited:
-    """The same for asyncio, and what nodes are asked: each comes to a future of the event loop that runs. To be
-    kept until that is done.
+    """The asyncio variants of the module's functions and the node's methods. Each returns a future of the running event
+    loop. Keep this object alive until the future is done.
     """
     def __new__(cls) -> Self: ...
     def connect(self, endpoints: Location, timeout: Duration, **settings: Any) -> Future[Client]: ...
@@ -222,7 +218,7 @@ class Awaited:
     def node(self, data_dir: FilePath | None, **settings: Any) -> Future[Node]: ...
     def status(self, node: Node) -> Future[Status]: ...
     def leave(self, node: Node) -> Future[None]:
-        """Who cancels the future ends the wait, and not the leaving."""
+        """Cancelling the future does not stop the decommission."""
     def metrics(self, node: Node) -> Future[str]: ...
     def departed(self, node: Node) -> Future[None]: ...
     def restore(
@@ -357,7 +353,7 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> db.put("greeting", "hello")
             1
-            >>> db.get("greeting"), db.get("farewell"), db.get("farewell", b"bye")
+            >>> db.get("greeting"), db.get("missing"), db.get("missing", b"bye")
             (b'hello', None, b'bye')
             >>> with db.get("greeting", copy=False) as view:
             ...     bytes(view[:4])
@@ -387,7 +383,7 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> db.put("greeting", "hello")
             1
-            >>> db.get("greeting"), db.get("farewell"), db.get("farewell", b"bye")
+            >>> db.get("greeting"), db.get("missing"), db.get("missing", b"bye")
             (b'hello', None, b'bye')
             >>> with db.get("greeting", copy=False) as view:
             ...     bytes(view[:4])
@@ -417,7 +413,7 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> db.put("greeting", "hello")
             1
-            >>> db.get("greeting"), db.get("farewell"), db.get("farewell", b"bye")
+            >>> db.get("greeting"), db.get("missing"), db.get("missing", b"bye")
             (b'hello', None, b'bye')
             >>> with db.get("greeting", copy=False) as view:
             ...     bytes(view[:4])
@@ -447,7 +443,7 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> db.put("greeting", "hello")
             1
-            >>> db.get("greeting"), db.get("farewell"), db.get("farewell", b"bye")
+            >>> db.get("greeting"), db.get("missing"), db.get("missing", b"bye")
             (b'hello', None, b'bye')
             >>> with db.get("greeting", copy=False) as view:
             ...     bytes(view[:4])
@@ -753,8 +749,7 @@ class Client(MutableMapping[bytes, bytes]):
         self, key: _Bytes, ttl: Duration | None, *, if_revision: int | None = None, timeout: Duration | None = None
     ) -> bool:
         """Gives a key a new TTL, in seconds, as a timedelta or as text such as "5s"; None removes its TTL.
-        Returns whether the key
-        exists. The value and revision do not change, and watches get no event.
+        Returns whether the key exists. The value and revision do not change, and watches get no event.
 
             >>> revision = db.put("session/7", "ada", ttl=300)
             >>> db.set_ttl("session/7", None), db.ttl("session/7").remaining
@@ -880,7 +875,7 @@ class Client(MutableMapping[bytes, bytes]):
     def __contains__(self, key: object, /) -> bool:
         """A key that cannot be stored is absent."""
     def __iter__(self) -> Scan[bytes]:
-        """The keys, in the order of their bytes."""
+        """Iterates over the keys in byte order."""
     def __reversed__(self) -> Iterator[bytes]: ...
     def __len__(self) -> int: ...
     def __bool__(self) -> bool: ...
@@ -934,7 +929,7 @@ class Client(MutableMapping[bytes, bytes]):
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
 
-        The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+        The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
         set only if the key has no expiry yet, so later increments do not extend it.
 
         InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
@@ -1027,8 +1022,8 @@ class Client(MutableMapping[bytes, bytes]):
         timeout: Duration | None = None,
     ) -> str:
         """Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
-        either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
-        when it is done.
+        either, so the call can be repeated after a timeout. The window starts when the job is added, and
+        continues after it is done.
 
         InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
         """

@@ -20,7 +20,7 @@ class Status:
     version: str
     """The library's version."""
     epoch: int
-    """The epoch of the placement the node knows."""
+    """The placement epoch on this node."""
     partitions: int
     """Partitions of the cluster. Splits add to them."""
     replication_factor: int
@@ -32,8 +32,7 @@ class Status:
     leaderless: int
     """Partitions for which this node reaches no leader with a quorum."""
     lagging: int
-    """Replicas of this node that it has not received yet, that do not run, or that have not applied all that is
-    committed."""
+    """Replicas of this node that are missing, stopped or behind the commit index."""
     moves: int
     """Replica moves in progress in the cluster."""
     under_replicated: int
@@ -47,7 +46,7 @@ class Status:
     leaving: bool
     """Whether the node is leaving the cluster."""
     metadata_leader: str | None
-    """The node that leads the metadata group, as far as this one knows."""
+    """The last known leader of the metadata group."""
     snapshot_bytes_received: int
     """Snapshot bytes received since the node started."""
     joint: int
@@ -61,7 +60,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """One member of the cluster, as the answering node sees it."""
+    """One member of the cluster, as the responding node sees it."""
 
     id: str
     """The member's id."""
@@ -132,7 +131,7 @@ class Ring:
     replication_factor: int
     """Replicas of each partition, given enough nodes."""
     nodes: tuple[NodeLoad, ...]
-    """The members, by their ids."""
+    """The members, ordered by id."""
     moves: tuple[Move, ...]
     """The moves in progress, ordered by partition."""
     tuning: Tuning
@@ -158,7 +157,7 @@ class PlannedLoad:
     """A node's replica count before and after a plan."""
 
     id: str
-    """The node, `new-1` for the first newcomer."""
+    """The node, `new-1` for the first hypothetical node."""
     now: int
     """Current replicas, counting moves in progress as complete."""
     then: int
@@ -201,7 +200,7 @@ class PartitionStatus:
     partition: int
     """Its number."""
     root: int
-    """The root partition that it is, or is a part of."""
+    """Its root partition, which may be itself."""
     share: float
     """Its fraction of the token space."""
     leader: str | None
@@ -213,21 +212,21 @@ class PartitionStatus:
     requests_per_second: int
     """Operations per second at its leader, over about the last six seconds."""
     hot: bool
-    """Whether it gets at least 200 operations per second, and more than twice its share of all."""
+    """Whether it gets at least 200 operations per second, and more than twice its share of the total."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SplitStatus:
-    """A split that is in progress or waits."""
+    """A running or pending split."""
 
     partition: int
     """The partition."""
     into: tuple[int, ...]
-    """The two that replace it."""
+    """Its two children."""
     stage: str
-    """`waiting`, `copying`, or `finishing` once those two serve."""
+    """`waiting`, `copying`, or `finishing` once the children serve requests."""
     waiting_for: str | None
-    """Why it has not begun; `None` if it has, or is about to. After a cancellation that takes 30 s."""
+    """Why it has not started; `None` if it has, or is about to. A cancelled split restarts after 30 s."""
     bytes: int
     """Approximate stored bytes of the partition."""
     copied: int
@@ -245,7 +244,7 @@ class ScalingStatus:
     partitions: tuple[PartitionStatus, ...]
     """The partitions, in token order."""
     splits: tuple[SplitStatus, ...]
-    """The splits in progress, and then those that wait."""
+    """The splits in progress, followed by the pending ones."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -255,7 +254,7 @@ class PlannedSplit:
     partition: int
     """The partition."""
     into: tuple[int, ...]
-    """The two that replace it."""
+    """Its two children."""
     reason: str
     """`requested`, `size`, or `nodes` for the number of nodes."""
     bytes: int
@@ -277,7 +276,7 @@ class Grant:
     prefix: bytes
     """The prefix; empty for all keys."""
     permission: Literal["read", "write", "readwrite"]
-    """What is allowed."""
+    """The allowed operations."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -287,7 +286,7 @@ class RoleInfo:
     name: str
     """Its name."""
     grants: tuple[Grant, ...]
-    """What it allows."""
+    """Its grants."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -317,9 +316,9 @@ class HealthReport:
     """The result of a health check."""
 
     problems: tuple[str, ...]
-    """What is wrong, one sentence each. Empty if the cluster is healthy."""
+    """One sentence per problem. Empty if the cluster is healthy."""
     warnings: tuple[str, ...]
-    """What needs attention but does not make the cluster unhealthy, each with its remedy."""
+    """Conditions that need attention but do not make the cluster unhealthy, each with its remedy."""
     clock_skew_ms: int | None
     """The largest difference between the wall clocks of two reachable members; `None` from an older node."""
     backup_age_ms: int | None
@@ -347,7 +346,7 @@ class UpgradeStatus:
     """The feature level of a cluster, and the levels that its members support."""
 
     level: int
-    """The level in force."""
+    """The active level."""
     members: tuple[MemberLevel, ...]
     """Every member, without dead ones that hold no replica."""
 
@@ -432,7 +431,7 @@ class DeadJob:
     """The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
     consumer crashed."""
     died_at_ms: int = field(default=0, compare=False)
-    """When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say."""
+    """When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record that."""
 
     if not TYPE_CHECKING:
 

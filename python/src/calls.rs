@@ -4,16 +4,16 @@
 use kvcore::api;
 use pyo3::prelude::*;
 
-use crate::client::{Client, number, object};
-use crate::errors::{guard, raise};
-use crate::{argument, convert, ring};
+use crate::client::{Client, object, plain_object};
+use crate::convert::{self, argument, ring};
+use crate::runtime::errors::{guard, raise};
 
 #[pymethods]
 impl Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
-    /// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+    /// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
     /// set only if the key has no expiry yet, so later increments do not extend it.
     ///
     /// InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
@@ -35,10 +35,10 @@ impl Client {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
-            let ttl = crate::expiry::ttl_options(ttl, keep_ttl)?;
+            let ttl = crate::data::expiry::ttl_options(ttl, keep_ttl)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.increment_with(key, by, ttl, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -62,9 +62,9 @@ impl Client {
                 .map(|given| convert::bytes("prefix", given))
                 .transpose()?
                 .unwrap_or_default();
-            let options = convert::reading(py, timeout, consistency, prefer)?;
+            let options = convert::read_options(py, timeout, consistency, prefer)?;
             let start = move |client: &api::Client| client.count(prefix, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -90,7 +90,7 @@ impl Client {
             let options = convert::options(py, timeout)?;
             let start =
                 move |client: &api::Client| client.delete_prefix(prefix, allow_all, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -112,7 +112,7 @@ impl Client {
             let start = move |client: &api::Client| {
                 client.delete_prefix_keeping_locks(prefix, allow_all, options)
             };
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -134,7 +134,7 @@ impl Client {
             let start = move |client: &api::Client| {
                 client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, options)
             };
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -202,7 +202,7 @@ impl Client {
             let delay = convert::seconds(py, "delay", delay)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.enqueue(queue, value, delay, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -225,13 +225,13 @@ impl Client {
             let options = convert::options(py, timeout)?;
             let start =
                 move |client: &api::Client| client.enqueue_many(queue, values, delay, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
     /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
-    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
-    /// when it is done.
+    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and
+    /// continues after it is done.
     ///
     /// InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
     #[pyo3(signature = (queue, value, key, *, window=600.0, delay=0.0, timeout=None))]
@@ -255,7 +255,7 @@ impl Client {
             let start = move |client: &api::Client| {
                 client.enqueue_once(queue, value, key, window, delay, options)
             };
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -326,7 +326,7 @@ impl Client {
             let queue = convert::bytes("queue", queue)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.requeue_job(queue, id, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -342,7 +342,7 @@ impl Client {
             let queue = convert::bytes("queue", queue)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.requeue_dead_jobs(queue, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -359,7 +359,7 @@ impl Client {
             let queue = convert::bytes("queue", queue)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.delete_job(queue, id, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -953,7 +953,7 @@ impl Client {
         guard(py, || {
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.create_token(&user, options);
-            self.call(py, start, number)
+            self.call(py, start, plain_object)
         })
     }
 
@@ -996,7 +996,7 @@ impl Client {
 mod named {
     use pyo3::prelude::*;
 
-    use crate::{argument, convert};
+    use crate::convert::{self, argument};
 
     pub fn window(given: &Bound<'_, PyAny>) -> PyResult<f64> {
         convert::duration(given).map_err(|error| argument::named(given.py(), "window", error))
@@ -1011,7 +1011,7 @@ mod named {
         argument::items("values", given, |value| convert::bytes("value", value))
     }
 
-    crate::argument::by_type! {
+    argument::by_type! {
         allow_all auto_split by consistency force id keep_ttl limit max_dead_fraction moves_per_node node
         partition paused permission prefer replication_factor role segments user with_nodes without_nodes
     }

@@ -2,14 +2,14 @@
 
 use kvcore::api::{self, Result};
 
-use crate::handle::Resource;
+use crate::runtime::handle::Resource;
 
-/// A client and the node in this process that it goes through, if there is one.
+/// A client and its in-process node, if any.
 #[derive(Clone)]
 pub struct Connection {
     client: api::Client,
     node: Option<api::Node>,
-    /// Whether the node is closed with the client, because nobody else has a handle to it.
+    /// Whether closing the client stops the node, which then has no other handle.
     owns_node: bool,
 }
 
@@ -19,15 +19,14 @@ impl Connection {
         Connection { client, node: None, owns_node: false }
     }
 
-    /// A client over somebody else's node. It holds on to the node, so that
-    /// `Node(...).client()` does not end with the expression.
-    pub fn over(client: api::Client, node: api::Node) -> Connection {
+    /// A client of a node that it does not own. It keeps the node alive, as `Node(...).client()` requires.
+    pub fn in_process(client: api::Client, node: api::Node) -> Connection {
         Connection { client, node: Some(node), owns_node: false }
     }
 
-    /// A client with a node of its own.
+    /// A client that owns its node.
     pub fn embedded(client: api::Client, node: api::Node) -> Connection {
-        Connection { owns_node: true, ..Connection::over(client, node) }
+        Connection { owns_node: true, ..Connection::in_process(client, node) }
     }
 
     /// The core's client.

@@ -1,6 +1,7 @@
 //! `distkv._native`: the extension module of the Python package.
 //!
-//! `distkv.Node`, `distkv.Client` and `distkv.Scan` wrap the handles of `kvcore::api`. Invariants:
+//! `distkv.Node`, `distkv.Client` and `distkv.Scan` wrap the handles of `kvcore::api`. The layers, lowest first, are
+//! `runtime`, `convert`, `client`, `coordination`, `data` and `cluster`. `calls` has the generated methods. Invariants:
 //!
 //! - A blocking call releases the GIL and checks for signals every 50 ms, so other threads run and
 //!   Ctrl-C works (`wait`). Under gevent it switches to the hub instead (`gevent`).
@@ -15,48 +16,25 @@
 //!   (`bridge`).
 //! - Log handlers run on a Python thread that polls a bounded queue (`logs`).
 
-mod argument;
-mod backup;
-mod batch;
-mod bridge;
-mod buffer;
 mod calls;
-mod check;
 mod client;
+mod cluster;
 mod connection;
 mod convert;
-mod errors;
-mod expiry;
-mod gevent;
-mod handle;
-mod interpreter;
-mod job;
-mod lease;
-mod lock;
-mod logs;
-mod many;
-mod mapping;
-mod misuse;
-mod node;
-mod opening;
-mod process_exit;
+mod coordination;
+mod data;
 mod program;
-mod ring;
-mod scan;
-mod settings;
-#[cfg(target_env = "gnu")]
-mod thread_exit;
-mod transaction;
-mod update;
-mod wait;
-mod wakeup;
-mod watch;
-mod worker;
+mod runtime;
 
 use kvcore::api::{self, Bytes, CallOptions, SettingScope};
 use pyo3::prelude::*;
 
-use errors::guard;
+use crate::cluster::{backup, node, opening};
+use crate::convert::{exports, settings};
+use crate::coordination::{job, lease, lock, misuse, watch};
+use crate::data::{check, scan, transaction};
+use crate::runtime::errors::{self, guard};
+use crate::runtime::{gevent, handle, interpreter, logs, process_exit};
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
@@ -77,8 +55,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<job::Job>()?;
     module.add_class::<opening::Awaited>()?;
     module.add_class::<gevent::Wakeups>()?;
-    module.add_function(wrap_pyfunction!(argument::timeout_seconds, module)?)?;
-    module.add_function(wrap_pyfunction!(convert::to_bytes, module)?)?;
+    module.add_function(wrap_pyfunction!(exports::timeout_seconds, module)?)?;
+    module.add_function(wrap_pyfunction!(exports::to_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(misuse::warn_of_deleting, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
@@ -95,11 +73,10 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(_panic, module)?)
 }
 
-/// Panics, for the tests that a panic is raised as `InternalError`: on the thread that calls, or, with a client, in
-/// the middle of the core.
+/// Panics on the calling thread, or with a client inside the core. Tests check that this raises `InternalError`.
 #[pyfunction]
 #[pyo3(signature = (client=None))]
-#[expect(clippy::panic, reason = "it is there to panic")]
+#[expect(clippy::panic, reason = "tests panic handling")]
 fn _panic<'py>(
     py: Python<'py>,
     client: Option<&Bound<'py, client::Client>>,

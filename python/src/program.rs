@@ -1,12 +1,12 @@
-//! `python -m distkv`: the program `distkv`, in this process.
+//! `python -m distkv`: runs the CLI in this process.
 
 use std::ffi::OsString;
 
 use pyo3::prelude::*;
 
-use crate::errors::guard;
+use crate::runtime::errors::guard;
 
-/// Does what the command line says, whose first word is the program's name; what the process is to exit with.
+/// Runs the CLI and returns its exit code. The first argument is the program name.
 #[pyfunction]
 pub fn run(py: Python<'_>, arguments: Vec<OsString>) -> PyResult<u8> {
     guard(py, || Ok(py.detach(|| distkv_standalone::run(arguments))))

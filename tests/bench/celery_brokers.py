@@ -17,6 +17,7 @@ from pathlib import Path
 import celery
 import distkv.contrib.celery  # noqa: F401 (registers the scheme)
 from redis_server import redis_server
+from targets import report_target
 
 TASKS = 500
 WAIT_SECONDS = 120
@@ -76,9 +77,10 @@ def main() -> None:
             rounds = [(rate(on_distkv, in_flight), rate(on_redis, in_flight)) for _ in range(1 + args.turns)][1:]
             ours, theirs = (statistics.median(rates) for rates in zip(*rounds, strict=True))
             ratios = [first / second for first, second in rounds]
-            print(
+            report_target(
                 f"{in_flight:3} in flight: distkv {ours:,.0f}/s, redis {theirs:,.0f}/s, "
-                f"ratio {ours / theirs:.2f} (turns: {min(ratios):.2f} to {max(ratios):.2f}; target: 1)"
+                f"ratio {ours / theirs:.2f} (turns: {min(ratios):.2f} to {max(ratios):.2f}; target: 1)",
+                met=ours >= theirs,
             )
 
 

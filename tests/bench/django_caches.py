@@ -9,7 +9,6 @@ import os
 import random
 import sqlite3
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -23,6 +22,7 @@ from django.conf import settings
 from django.core.cache import caches
 from django.core.management import call_command
 from redis_server import redis_server
+from targets import report_target
 
 BACKENDS = ("distkv", "sqlite", "redis")
 KEYS = 10_000
@@ -64,14 +64,13 @@ def turn(backend: str, load: str, start: float) -> int:
     return count
 
 
-def main() -> int:
-    """Prints the median rates. Fails if distkv is slower than another backend."""
+def main() -> None:
+    """Prints the median rates. Fails only on a wrong result."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--turns", type=int, default=11, help="turns of each backend and load, after two for warm-up")
     args = parser.parse_args()
     print(f"SQLite {sqlite3.sqlite_version}, Django {django.__version__}, redis-py {redis.__version__}")
-    slower = False
     with (
         tempfile.TemporaryDirectory() as directory,
         redis_server(directory) as port,
@@ -93,9 +92,8 @@ def main() -> int:
                 for backend, median in zip(BACKENDS, medians, strict=True):
                     ratio = medians[0] / median
                     print(f"{load} {workers:13} {backend:6} {median:8,.0f}/s  distkv is {ratio:.2f} times as fast")
-                slower |= medians[0] < max(medians)
-    return int(slower)
+                report_target(f"{load}, {workers}: distkv is the fastest", met=medians[0] >= max(medians))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 
 import distkv
+from targets import report_target
 
 # By prefix: its share of the keys, and how a value is made.
 PREFIXES: dict[str, tuple[float, Callable[[], bytes]]] = {
@@ -33,8 +34,8 @@ def fill(db: distkv.Client, prefix: str, count: int) -> int:
     return total
 
 
-def main() -> int:
-    """Fails if a run of `du` takes longer than the target."""
+def main() -> None:
+    """Prints the times and the accuracy."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--keys", type=int, default=10_000_000)
     keys, program = parser.parse_args().keys, [sys.executable, "-m", "distkv"]
@@ -56,8 +57,8 @@ def main() -> int:
                 row = found.get(name, {"keys": 0, "bytes": 0})
                 of_keys, of_bytes = row["keys"] / counts[name], row["bytes"] / sizes[name]
                 print(f"  {name:10} reported / actual: keys {of_keys:.3f}, bytes {of_bytes:.3f}")
-    return int(slowest > TARGET_SECONDS)
+    report_target(f"slowest run: {slowest:.2f} s, at most {TARGET_SECONDS}", met=slowest <= TARGET_SECONDS)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

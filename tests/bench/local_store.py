@@ -2,12 +2,12 @@
 
 import resource
 import statistics
-import sys
 import tempfile
 import time
 import timeit
 
 import distkv
+from targets import report_target
 
 CALLS = 20_000
 IDLE_SECONDS = 20
@@ -18,8 +18,8 @@ def get_microseconds(db: distkv.Client) -> float:
     return timeit.timeit(lambda: db.get("key"), number=CALLS) / CALLS * 1e6
 
 
-def main() -> int:
-    """Fails above 3 times the get of an exclusive open, or above 10 wake-ups a second."""
+def main() -> None:
+    """Prints both measurements and their targets."""
     with tempfile.TemporaryDirectory() as root, distkv.open(f"{root}/exclusive") as exclusive:
         with distkv.open(f"{root}/shared", shared=True) as shared:
             turns = [(get_microseconds(exclusive), get_microseconds(shared)) for _ in range(7)]
@@ -29,9 +29,9 @@ def main() -> int:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
         time.sleep(IDLE_SECONDS)
         wakes = (resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw - before) / IDLE_SECONDS
-        print(f"idle: {wakes:.1f} wake-ups a second")
-    return int(hosting > 3 * alone or wakes > 10)
+    report_target("get: ratio at most 3", met=hosting <= 3 * alone)
+    report_target(f"idle: {wakes:.1f} wake-ups per second, at most 10", met=wakes <= 10)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

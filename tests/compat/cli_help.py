@@ -27,6 +27,7 @@ def interface(binary: Path, *command: str) -> Interface:
     """Reads the help of a command and of all commands below it."""
     text = run(binary, *command, "-h")
     found = {" ".join(["distkv", *command]): options(text)}
+    # Matches the commands under any heading, whether the help has one list or several groups.
     for name in re.findall(r"^  ([a-z][a-z-]*)  ", text, re.MULTILINE):
         if name != "help":
             found |= interface(binary, *command, name)

@@ -106,10 +106,10 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
     for input in &item.sig.inputs {
         let FnArg::Typed(input) = input else { return Err("leave out `self`".into()) };
         let Pat::Ident(name) = &*input.pat else { return Err("name each argument".into()) };
-        let (name, (of, _)) = (name.ident.to_string(), type_name(&input.ty)?);
+        let (name, (ty, _)) = (name.ident.to_string(), type_name(&input.ty)?);
         let label = attributes(&input.attrs, &["swift"])?.remove("swift");
         for (layer, arguments) in &mut layers {
-            let Some(mut argument) = types.argument(&name, &of, layer)? else { continue };
+            let Some(mut argument) = types.argument(&name, &ty, layer)? else { continue };
             if let ("swift", Some(label), Some(param)) =
                 (*layer, &label, argument.params.first_mut())
             {
@@ -117,7 +117,7 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
             }
             arguments.push(argument);
         }
-        options = (name == "options").then_some(of);
+        options = (name == "options").then_some(ty);
         names.push(name);
     }
     if options.is_none() && !names.is_empty() {
@@ -134,7 +134,7 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
 
     let result = types.value(match &item.sig.output {
         ReturnType::Default => None,
-        ReturnType::Type(_, of) => Some(of),
+        ReturnType::Type(_, ty) => Some(ty),
     })?;
     let form = result.get("c").map_or("", String::as_str);
     let mut c_result = types.c_results.get(form).ok_or("its result has no form in C")?.clone();
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_describe_invalid_declarations() {
         let tree = Tree { root: concat!(env!("CARGO_MANIFEST_DIR"), "/..").into(), check: true };
         let parse = |items| parse(&tree, &format!("#![c_api_version = \"2\"] {items}"));
         assert!(parse(r#"struct Status; /** A. */ #[since = "2"] fn a() -> Status {}"#).is_ok());

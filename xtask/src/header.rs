@@ -32,7 +32,7 @@ pub fn emit(tree: &Tree) -> Result<()> {
     tree.emit(SYMBOLS, &symbols)
 }
 
-/// The header for the binding in a folder.
+/// Runs cbindgen on the crate in `binding`.
 fn generate(binding: &Path) -> Result<String, String> {
     let manifest = binding.join("Cargo.toml");
     if !manifest.is_file() {
@@ -45,8 +45,8 @@ fn generate(binding: &Path) -> Result<String, String> {
     String::from_utf8(header).map_err(|error| format!("the header is not UTF-8: {error}"))
 }
 
-/// How the header looks. Macros that cannot come from Rust stand in `bindings/c/macros.h`, which is
-/// copied behind the includes: macros may name what is declared after them.
+/// The cbindgen configuration. Hand-written macros from `bindings/c/macros.h` are inserted after the includes; they may
+/// refer to later declarations.
 fn config(binding: &Path) -> Config {
     Config {
         language: Language::C,
@@ -70,16 +70,16 @@ mod tests {
     use super::*;
 
     const MANIFEST: &str =
-        "[package]\nname = \"ghost\"\nversion = \"0.0.0\"\nedition = \"2024\"\n[workspace]\n";
+        "[package]\nname = \"fixture\"\nversion = \"0.0.0\"\nedition = \"2024\"\n[workspace]\n";
     const SOURCE: &str = r#"
-        mod verbs;
+        mod exports;
         pub const DISTKV_API_VERSION: u32 = 1;
         /// A node.
         pub struct distkv_node { secret: u8 }
         #[repr(C)]
         pub struct distkv_slice { pub data: *const u8, pub len: usize }
     "#;
-    const VERBS: &str = r#"
+    const EXPORTS: &str = r#"
         /// Closes a node.
         ///
         /// Safe from any thread.
@@ -99,14 +99,14 @@ mod tests {
         fs::create_dir_all(binding.join("src")).unwrap();
         fs::write(binding.join("Cargo.toml"), MANIFEST).unwrap();
         fs::write(binding.join("src/lib.rs"), SOURCE).unwrap();
-        fs::write(binding.join("src/verbs.rs"), VERBS).unwrap();
+        fs::write(binding.join("src/exports.rs"), EXPORTS).unwrap();
         fs::write(binding.join("macros.h"), "#define DISTKV_OPEN(x) open(x, DISTKV_API_VERSION)\n")
             .unwrap();
         root
     }
 
     #[test]
-    fn what_was_written_passes_the_check_and_any_change_fails_it() {
+    fn check_accepts_generated_files_and_detects_edits() {
         let root = repository();
         assert!(check(root.path()).unwrap_err().contains("make generate"));
         emit(&Tree { root: root.path().into(), check: false }).unwrap();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_binding_is_said_so() {
+    fn missing_binding_is_reported() {
         let empty = tempfile::tempdir().unwrap();
         assert!(check(empty.path()).unwrap_err().contains("no C binding"));
     }

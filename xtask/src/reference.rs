@@ -8,14 +8,14 @@ const HEAD: &str = "\
 Generated from `include/distkv.h` by `make generate`; do not edit. See [c.md](c.md) for an introduction.
 ";
 
-/// What a comment of the header is about.
+/// A declaration and its doc comment.
 struct Item<'a> {
     comment: String,
     declaration: &'a str,
 }
 
 impl Item<'_> {
-    /// The name of a function, a type or a macro: in C it stands in front of the first parenthesis, or last.
+    /// The name of a function, type or macro: the word before the first parenthesis, or else the last word.
     fn name(&self) -> &str {
         if let Some(defined) = self.declaration.strip_prefix("#define ") {
             return defined.split([' ', '(']).next().unwrap_or_default();
@@ -49,7 +49,7 @@ pub fn render(header: &str) -> String {
             groups.push(item.group());
         }
     }
-    // Whoever looks something up looks for a function more often than for a number.
+    // Constants go last, because functions are looked up more often.
     groups.sort_by_key(|group| *group == "constants");
     for group in groups {
         let members = items.iter().filter(|item| item.group() == group);
@@ -103,7 +103,7 @@ fn write_group<'a>(page: &mut String, group: &str, items: impl Iterator<Item = &
     }
 }
 
-/// The comments of a header, each with what follows it up to the next blank line.
+/// Parses each doc comment and its declaration, which ends at the next blank line.
 fn items(header: &str) -> Vec<Item<'_>> {
     let parts = header.split("\n/**\n").skip(1);
     parts
@@ -124,7 +124,7 @@ fn prose(text: &str) -> String {
     format!("{}\n", escape(text.trim()))
 }
 
-/// What C writes as it is and Markdown would take for its own.
+/// Escapes characters that are special in Markdown.
 fn escape(text: &str) -> String {
     text.replace('*', "\\*").replace('<', "&lt;")
 }
@@ -172,7 +172,7 @@ typedef struct {
 } distkv_slice;
 
 /**
- * What is called.
+ * A callback.
  */
 typedef void (*distkv_callback)(void *user_data);
 

@@ -16,7 +16,8 @@ fn text(attribute: &Attribute) -> Option<String> {
 
 /// The doc comment, without the space after each `///`.
 pub fn doc(attributes: &[Attribute]) -> String {
-    let lines = attributes.iter().filter(|one| one.path().is_ident("doc")).filter_map(text);
+    let lines =
+        attributes.iter().filter(|attribute| attribute.path().is_ident("doc")).filter_map(text);
     lines
         .map(|line| line.strip_prefix(' ').unwrap_or(&line).to_owned())
         .collect::<Vec<_>>()
@@ -25,13 +26,13 @@ pub fn doc(attributes: &[Attribute]) -> String {
 
 /// The attributes other than the doc comment, by name. A flag has empty text.
 pub fn attributes(attributes: &[Attribute], known: &[&str]) -> Result<BTreeMap<String, String>> {
-    let others = attributes.iter().filter(|one| !one.path().is_ident("doc"));
+    let others = attributes.iter().filter(|attribute| !attribute.path().is_ident("doc"));
     others
-        .map(|one| match (one.path().require_ident()?.to_string(), text(one)) {
+        .map(|attribute| match (attribute.path().require_ident()?.to_string(), text(attribute)) {
             (name, _) if !known.contains(&&*name) => {
                 Err(format!("unknown attribute `{name}`; use one of {known:?}").into())
             }
-            (name, None) if one.meta.require_path_only().is_err() => {
+            (name, None) if attribute.meta.require_path_only().is_err() => {
                 Err(format!("write #[{name} = \"text\"]").into())
             }
             (name, text) => Ok((name, text.unwrap_or_default())),
@@ -41,13 +42,13 @@ pub fn attributes(attributes: &[Attribute], known: &[&str]) -> Result<BTreeMap<S
 
 /// The contents of the `#[serde(..)]` attributes.
 pub fn serde_options(attributes: &[Attribute]) -> String {
-    let lists = attributes.iter().filter_map(|one| one.meta.require_list().ok());
+    let lists = attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok());
     lists.filter(|list| list.path.is_ident("serde")).map(|list| list.tokens.to_string()).collect()
 }
 
 /// The name of a type, and the type that it contains: `Vec` and `u8` for `Vec<u8>`.
-pub fn type_name(of: &Type) -> Result<(String, Option<&Type>)> {
-    let Type::Path(path) = of else { return Err("expected the name of a type".into()) };
+pub fn type_name(ty: &Type) -> Result<(String, Option<&Type>)> {
+    let Type::Path(path) = ty else { return Err("expected the name of a type".into()) };
     let last = path.path.segments.last().ok_or("expected the name of a type")?;
     if let PathArguments::AngleBracketed(list) = &last.arguments
         && let Some(GenericArgument::Type(inner)) = list.args.first()

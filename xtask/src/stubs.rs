@@ -12,7 +12,7 @@ use crate::tree::Tree;
 fn docstrings(tree: &Tree) -> Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
     let has = |attributes: &[syn::Attribute], name| {
-        attributes.iter().any(|one| one.path().is_ident(name))
+        attributes.iter().any(|attribute| attribute.path().is_ident(name))
     };
     for source in tree.rust_files("python/src")? {
         for item in syn::parse_file(&source)?.items {

@@ -39,14 +39,14 @@ pub struct Argument {
 
 impl Types {
     /// How a layer writes an argument, if it has it at all.
-    pub fn argument(&self, name: &str, of: &str, layer: &str) -> Result<Option<Argument>> {
+    pub fn argument(&self, name: &str, ty: &str, layer: &str) -> Result<Option<Argument>> {
         let unknown = || {
             format!(
-                "unknown type `{of}`; use one of {:?}, or add it to xtask/types.toml",
+                "unknown type `{ty}`; use one of {:?}, or add it to xtask/types.toml",
                 self.arguments.keys()
             )
         };
-        let found = self.arguments.get(of).ok_or_else(unknown)?;
+        let found = self.arguments.get(ty).ok_or_else(unknown)?;
         let Some(pattern) = found.layers.get(layer) else {
             return found.like.as_ref().map_or(Ok(None), |like| self.argument(name, like, layer));
         };
@@ -63,7 +63,7 @@ impl Types {
         }))
     }
 
-    /// Makes a record known by its own name and by the core's.
+    /// Registers a record under both its binding name and its core name.
     pub fn add_record(&mut self, name: &str, core: &str, uniffi: &str) {
         let row = ["python", "rust", "uniffi", "kotlin", "swift", "record"]
             .map(|key| (key.to_owned(), if key == "uniffi" { uniffi } else { name }.to_owned()));
@@ -72,8 +72,8 @@ impl Types {
     }
 
     /// How each layer writes a result or field. For a container, `container` is its name and `element` the Swift type in it.
-    pub fn value(&self, of: Option<&syn::Type>) -> Result<Row> {
-        let (name, inner) = of.map_or(Ok(("()".into(), None)), type_name)?;
+    pub fn value(&self, ty: Option<&syn::Type>) -> Result<Row> {
+        let (name, inner) = ty.map_or(Ok(("()".into(), None)), type_name)?;
         let (name, inner) = match (name.as_str(), inner) {
             ("u8" | "u16" | "u32" | "usize" | "Revision", _) => ("u64", None),
             ("Vec", Some(inner)) if type_name(inner)?.0 == "u8" => ("Bytes", None),

@@ -7,25 +7,21 @@ use kvcore::api::{Changed, Entry, Error, Kind, Pair, Result};
 
 use crate::bytes::distkv_slice;
 use crate::error::distkv_error;
-use crate::{call_options, guard, handles};
+use crate::{guard, handles};
 
 /// The results of a multi-key call: one per key, change or scanned pair, in order and indexed from 0. Owned by
 /// the caller, who frees it with distkv_answers_free; it depends on no other handle. May be read from any
 /// thread.
 pub struct distkv_answers(Vec<Result<Answer>>);
 
-/// One answer.
+/// The result for one key.
 pub(crate) enum Answer {
-    /// To a read.
     Read(Option<Entry>),
-    /// To a change.
     Changed(Changed),
-    /// To a scan.
-    Found(Pair),
+    Scanned(Pair),
 }
 
 impl distkv_answers {
-    /// The answers that `results` make.
     pub(crate) fn new<T>(results: Vec<Result<T>>, answer: impl Fn(T) -> Answer) -> distkv_answers {
         distkv_answers(results.into_iter().map(|result| result.map(&answer)).collect())
     }
@@ -34,9 +30,7 @@ impl distkv_answers {
 /// Returns the number of results. 0 if `answers` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_len(answers: *const distkv_answers) -> usize {
-    guard::answer(0, || {
-        handles::look_if_any(answers, |answers| answers.map_or(0, |answers| answers.0.len()))
-    })
+    handles::read(answers, 0, |answers| answers.0.len())
 }
 
 /// Returns the error of one result, as the single-key call would report it. Each call allocates a new error;
@@ -52,9 +46,9 @@ pub extern "C" fn distkv_answers_error(
     index: usize,
 ) -> *mut distkv_error {
     guard::call(|| {
-        handles::look(answers, "answers", |answers| match answers.0.get(index) {
+        handles::with_ref(answers, "answers", |answers| match answers.0.get(index) {
             Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => Err(error.again()),
+            Some(Err(error)) => Err(error.duplicate()),
             None => Err(Error::new(
                 Kind::InvalidArgument,
                 "there is no such answer: index out of range",
@@ -69,9 +63,9 @@ pub extern "C" fn distkv_answers_error(
 /// distkv_answers_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_key(answers: *const distkv_answers, index: usize) -> distkv_slice {
-    read(answers, index, distkv_slice::nothing(), |answer| match answer {
-        Answer::Found(pair) => distkv_slice::lent(&pair.key),
-        Answer::Read(_) | Answer::Changed(_) => distkv_slice::nothing(),
+    read(answers, index, distkv_slice::empty(), |answer| match answer {
+        Answer::Scanned(pair) => distkv_slice::borrowed(&pair.key),
+        Answer::Read(_) | Answer::Changed(_) => distkv_slice::empty(),
     })
 }
 
@@ -79,7 +73,9 @@ pub extern "C" fn distkv_answers_key(answers: *const distkv_answers, index: usiz
 /// error, and if the index is out of range. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_found(answers: *const distkv_answers, index: usize) -> bool {
-    read(answers, index, false, |answer| matches!(answer, Answer::Read(Some(_)) | Answer::Found(_)))
+    read(answers, index, false, |answer| {
+        matches!(answer, Answer::Read(Some(_)) | Answer::Scanned(_))
+    })
 }
 
 /// The value of a key that was read; empty wherever distkv_answers_found is false, and in a keys-only scan.
@@ -89,10 +85,10 @@ pub extern "C" fn distkv_answers_value(
     answers: *const distkv_answers,
     index: usize,
 ) -> distkv_slice {
-    read(answers, index, distkv_slice::nothing(), |answer| match answer {
-        Answer::Read(Some(entry)) => distkv_slice::lent(&entry.value),
-        Answer::Found(pair) => distkv_slice::lent(&pair.value),
-        Answer::Read(None) | Answer::Changed(_) => distkv_slice::nothing(),
+    read(answers, index, distkv_slice::empty(), |answer| match answer {
+        Answer::Read(Some(entry)) => distkv_slice::borrowed(&entry.value),
+        Answer::Scanned(pair) => distkv_slice::borrowed(&pair.value),
+        Answer::Read(None) | Answer::Changed(_) => distkv_slice::empty(),
     })
 }
 
@@ -102,7 +98,7 @@ pub extern "C" fn distkv_answers_value(
 pub extern "C" fn distkv_answers_revision(answers: *const distkv_answers, index: usize) -> u64 {
     read(answers, index, 0, |answer| match answer {
         Answer::Read(Some(entry)) => entry.revision,
-        Answer::Found(pair) => pair.revision,
+        Answer::Scanned(pair) => pair.revision,
         Answer::Changed(Changed::Put { revision }) => *revision,
         Answer::Read(None) | Answer::Changed(Changed::Deleted { .. }) => 0,
     })
@@ -125,8 +121,8 @@ pub extern "C" fn distkv_answers_consistency(
     index: usize,
 ) -> c_int {
     read(answers, index, -1, |answer| match answer {
-        Answer::Read(Some(entry)) => call_options::number(entry.consistency),
-        Answer::Read(None) | Answer::Changed(_) | Answer::Found(_) => -1,
+        Answer::Read(Some(entry)) => entry.consistency.number() as c_int,
+        Answer::Read(None) | Answer::Changed(_) | Answer::Scanned(_) => -1,
     })
 }
 
@@ -134,20 +130,18 @@ pub extern "C" fn distkv_answers_consistency(
 /// using them.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_free(answers: *mut distkv_answers) {
-    guard::answer((), || drop(handles::take_back(answers)));
+    handles::free(answers, drop);
 }
 
 fn read<T: Copy>(
     answers: *const distkv_answers,
     index: usize,
-    none: T,
+    default: T,
     read: impl FnOnce(&Answer) -> T,
 ) -> T {
-    guard::answer(none, || {
-        handles::look_if_any(answers, |answers| match answers.and_then(|all| all.0.get(index)) {
-            Some(Ok(answer)) => read(answer),
-            Some(Err(_)) | None => none,
-        })
+    handles::read(answers, default, |answers| match answers.0.get(index) {
+        Some(Ok(answer)) => read(answer),
+        Some(Err(_)) | None => default,
     })
 }
 
@@ -160,19 +154,11 @@ mod tests {
     use super::*;
     use crate::bytes;
     use crate::call_options::DISTKV_CONSISTENCY_STALE;
-    use crate::error::{
-        DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_STORAGE_FULL, distkv_error_code,
-        distkv_error_free,
-    };
+    use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_STORAGE_FULL};
+    use crate::outcome::code;
 
-    fn code(error: *mut distkv_error) -> i32 {
-        let code = distkv_error_code(error);
-        distkv_error_free(error);
-        code
-    }
-
-    /// Everything an answer tells: found, value, revision, existed, consistency.
-    fn told(answers: *const distkv_answers, index: usize) -> (bool, Bytes, u64, bool, i32) {
+    /// Returns found, value, revision, existed and consistency.
+    fn fields(answers: *const distkv_answers, index: usize) -> (bool, Bytes, u64, bool, i32) {
         (
             distkv_answers_found(answers, index),
             bytes::copy(distkv_answers_value(answers, index), "value", 100).unwrap(),
@@ -182,19 +168,19 @@ mod tests {
         )
     }
 
-    fn nothing() -> (bool, Bytes, u64, bool, i32) {
+    fn defaults() -> (bool, Bytes, u64, bool, i32) {
         (false, Bytes::new(), 0, false, -1)
     }
 
     #[test]
-    fn each_answer_tells_what_it_is_and_nothing_else() {
+    fn accessors_match_the_result_type() {
         let entry = Entry {
             value: Bytes::from_static(b"Vienna"),
             revision: 7,
             consistency: Consistency::Stale,
         };
         let full = || Error::new(Kind::StorageFull, "on purpose");
-        let answers = handles::give(distkv_answers::new(
+        let answers = handles::into_raw(distkv_answers::new(
             vec![
                 Ok(Answer::Read(Some(entry))),
                 Ok(Answer::Read(None)),
@@ -207,16 +193,16 @@ mod tests {
         ));
         assert_eq!(distkv_answers_len(answers), 6);
         let vienna = Bytes::from_static(b"Vienna");
-        assert_eq!(told(answers, 0), (true, vienna, 7, false, DISTKV_CONSISTENCY_STALE));
-        assert_eq!(told(answers, 1), nothing());
-        assert_eq!(told(answers, 2), (false, Bytes::new(), 8, false, -1));
-        assert_eq!(told(answers, 3), (false, Bytes::new(), 0, true, -1));
-        assert_eq!(told(answers, 4), nothing());
-        assert_eq!(told(answers, 5), nothing());
+        assert_eq!(fields(answers, 0), (true, vienna, 7, false, DISTKV_CONSISTENCY_STALE));
+        assert_eq!(fields(answers, 1), defaults());
+        assert_eq!(fields(answers, 2), (false, Bytes::new(), 8, false, -1));
+        assert_eq!(fields(answers, 3), (false, Bytes::new(), 0, true, -1));
+        assert_eq!(fields(answers, 4), defaults());
+        assert_eq!(fields(answers, 5), defaults());
         for index in 0..5 {
             assert_eq!(code(distkv_answers_error(answers, index)), DISTKV_OK);
         }
-        // As often as it is asked for.
+        // The error can be read repeatedly.
         for _ in 0..2 {
             assert_eq!(code(distkv_answers_error(answers, 5)), DISTKV_STORAGE_FULL);
         }
@@ -224,13 +210,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_tells_nothing() {
-        let answers = handles::give(distkv_answers::new(Vec::new(), Answer::Read));
-        for there in [answers.cast_const(), ptr::null()] {
-            assert_eq!(distkv_answers_len(there), 0);
+    fn null_handle_or_bad_index_returns_defaults() {
+        let answers = handles::into_raw(distkv_answers::new(Vec::new(), Answer::Read));
+        for handle in [answers.cast_const(), ptr::null()] {
+            assert_eq!(distkv_answers_len(handle), 0);
             for index in [0, usize::MAX] {
-                assert_eq!(told(there, index), nothing());
-                assert_eq!(code(distkv_answers_error(there, index)), DISTKV_INVALID_ARGUMENT);
+                assert_eq!(fields(handle, index), defaults());
+                assert_eq!(code(distkv_answers_error(handle, index)), DISTKV_INVALID_ARGUMENT);
             }
         }
         distkv_answers_free(answers);

@@ -2,7 +2,6 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
-use std::ptr;
 
 use kvcore::api::{self, BackupInfo, BackupOptions, Op, RestoreOptions, Result};
 
@@ -10,9 +9,8 @@ use crate::bytes::distkv_bytes;
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
-use crate::handles::Out;
-use crate::options::{distkv_options, set};
-use crate::{bytes, convert, guard, handles};
+use crate::options::{assign, distkv_options, get_or_default};
+use crate::{bytes, convert, guard};
 
 /// Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
 ///
@@ -22,10 +20,7 @@ pub extern "C" fn distkv_options_set_backup_rate(
     options: *mut distkv_options,
     bytes_per_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.backup_rate = Some(bytes_per_second);
-        Ok(())
-    })
+    assign(options, |options| options.backup_rate = Some(bytes_per_second))
 }
 
 /// Restore: new revisions and fencing tokens are higher than this, and always higher than those of the backup.
@@ -37,10 +32,7 @@ pub extern "C" fn distkv_options_set_revision_floor(
     options: *mut distkv_options,
     revision: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.revision_floor = revision;
-        Ok(())
-    })
+    assign(options, |options| options.revision_floor = revision)
 }
 
 /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
@@ -173,15 +165,7 @@ type Start<'a> = &'a dyn Fn() -> Result<Op<BackupInfo>>;
 
 #[inline(never)]
 fn wait(json: *mut *mut distkv_bytes, start: Start<'_>) -> *mut distkv_error {
-    guard::call(|| {
-        let wanted = !json.is_null();
-        let out = Out::optional(json, ptr::null_mut());
-        let info = guard::wait(start)?;
-        if wanted {
-            out.set(handles::give(distkv_bytes::new(convert::json(info)?)));
-        }
-        Ok(())
-    })
+    guard::optional_bytes_output(json, || convert::json(guard::wait(start)?))
 }
 
 #[inline(never)]
@@ -197,7 +181,7 @@ fn backup(
     let client = distkv_client::get(client)?;
     let mut backup = BackupOptions::default();
     backup.timeout = distkv_options::for_call(options).timeout;
-    if let Some(rate) = handles::look_if_any(options, |options| options?.backup_rate) {
+    if let Some(rate) = get_or_default(options, |options| options.backup_rate) {
         backup.rate = rate;
     }
     Ok(client.backup(bytes::path(path, "path")?, backup))
@@ -232,7 +216,6 @@ fn restore_directory(
 
 fn restore_options(options: *const distkv_options) -> RestoreOptions {
     let mut restore = RestoreOptions::default();
-    restore.revision_floor =
-        handles::look_if_any(options, |options| options.map_or(0, |it| it.revision_floor));
+    restore.revision_floor = get_or_default(options, |options| options.revision_floor);
     restore
 }

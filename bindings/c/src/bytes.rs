@@ -2,7 +2,7 @@
 //! caller-owned.
 //!
 //! A slice's length is checked against its limit before its pointer is read.
-#![allow(unsafe_code, reason = "the place where the caller's bytes are read")]
+#![allow(unsafe_code, reason = "reads the caller's buffers")]
 
 use std::ffi::{CStr, CString, OsStr, c_char, c_int};
 use std::os::unix::ffi::OsStrExt;
@@ -11,7 +11,7 @@ use std::{ptr, slice};
 
 use kvcore::api::{Bytes, Consistency, Entry, Error, Kind, Result};
 
-use crate::{call_options, guard, handles};
+use crate::{handles, unwind};
 
 /// A borrowed byte range. The library reads input slices during the call and keeps no pointer to them. Output
 /// slices belong to the library, and the function that returns one documents its lifetime. A length of 0 is an
@@ -26,13 +26,12 @@ pub struct distkv_slice {
 }
 
 impl distkv_slice {
-    /// No bytes.
-    pub(crate) const fn nothing() -> distkv_slice {
+    pub(crate) const fn empty() -> distkv_slice {
         distkv_slice { data: ptr::null(), len: 0 }
     }
 
-    /// Lends bytes to the caller, who is told how long they last.
-    pub(crate) fn lent(bytes: &[u8]) -> distkv_slice {
+    /// Borrows `bytes`. The export that returns the slice documents its lifetime.
+    pub(crate) fn borrowed(bytes: &[u8]) -> distkv_slice {
         distkv_slice { data: bytes.as_ptr(), len: bytes.len() }
     }
 }
@@ -42,13 +41,12 @@ impl distkv_slice {
 pub struct distkv_bytes(pub(crate) Bytes, Option<Consistency>);
 
 impl distkv_bytes {
-    /// Any bytes.
     pub(crate) fn new(bytes: Bytes) -> distkv_bytes {
         distkv_bytes(bytes, None)
     }
 
-    /// The value of a key, which knows how it was read.
-    pub(crate) fn read(entry: Entry) -> distkv_bytes {
+    /// A key's value, with the consistency level of the read.
+    pub(crate) fn from_entry(entry: Entry) -> distkv_bytes {
         distkv_bytes(entry.value, Some(entry.consistency))
     }
 }
@@ -57,9 +55,9 @@ impl distkv_bytes {
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_slice_text(text: *const c_char) -> distkv_slice {
-    guard::answer(distkv_slice::nothing(), || distkv_slice {
+    unwind::catch_or(distkv_slice::empty(), || distkv_slice {
         data: text.cast(),
-        len: terminated(text).map_or(0, |text| text.to_bytes().len()),
+        len: c_str(text).map_or(0, |text| text.to_bytes().len()),
     })
 }
 
@@ -67,15 +65,13 @@ pub extern "C" fn distkv_slice_text(text: *const c_char) -> distkv_slice {
 /// it if the length is 0. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_data(bytes: *const distkv_bytes) -> *const u8 {
-    guard::answer(ptr::null(), || {
-        handles::look_if_any(bytes, |bytes| bytes.map_or(ptr::null(), |bytes| bytes.0.as_ptr()))
-    })
+    handles::read(bytes, ptr::null(), |bytes| bytes.0.as_ptr())
 }
 
 /// Returns the length in bytes; 0 if `bytes` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_len(bytes: *const distkv_bytes) -> usize {
-    guard::answer(0, || handles::look_if_any(bytes, |bytes| bytes.map_or(0, |bytes| bytes.0.len())))
+    handles::read(bytes, 0, |bytes| bytes.0.len())
 }
 
 /// Returns the consistency level of the read, one of the DISTKV_CONSISTENCY_ constants: the requested level or
@@ -83,57 +79,49 @@ pub extern "C" fn distkv_bytes_len(bytes: *const distkv_bytes) -> usize {
 /// of a read, or if `bytes` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_consistency(bytes: *const distkv_bytes) -> c_int {
-    guard::answer(-1, || {
-        let read = handles::look_if_any(bytes, |bytes| bytes.and_then(|bytes| bytes.1));
-        read.map_or(-1, call_options::number)
-    })
+    handles::read(bytes, -1, |bytes| bytes.1.map_or(-1, |level| level.number() as c_int))
 }
 
 /// Frees bytes. NULL does nothing. No other thread may be using them.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_free(bytes: *mut distkv_bytes) {
-    guard::answer((), || drop(handles::take_back(bytes)));
+    handles::free(bytes, drop);
 }
 
-/// A copy of the caller's bytes, of which there may be `most`. The length is judged before the bytes
-/// are touched: one that is out of all proportion is told, not followed.
+/// Copies the caller's bytes. The length is checked against `limit` before the pointer is dereferenced.
 ///
 /// # Errors
 /// `InvalidArgument` naming a null pointer with a length; `TooLarge`.
-pub(crate) fn copy(from: distkv_slice, name: &'static str, most: usize) -> Result<Bytes> {
+pub(crate) fn copy(from: distkv_slice, name: &'static str, limit: usize) -> Result<Bytes> {
     if from.len == 0 {
         return Ok(Bytes::new());
     }
-    if from.len > most {
+    if from.len > limit {
         return Err(Error::new(Kind::TooLarge, format!("{name} is too large"))
             .with("bytes", from.len)
-            .with("limit", most));
+            .with("limit", limit));
     }
     if from.data.is_null() {
-        return Err(handles::null(name).with("len", from.len));
+        return Err(handles::null_argument(name).with("len", from.len));
     }
-    // SAFETY: not null, and by contract that many readable bytes, which nobody changes during the
-    // call; far fewer than isize::MAX of them.
+    // SAFETY: not null, and by contract `len` readable bytes that do not change during the call. The limit is far
+    // below isize::MAX.
     Ok(Bytes::copy_from_slice(unsafe { slice::from_raw_parts(from.data, from.len) }))
 }
 
-/// How much an array of the caller's may hold, and what it is called in messages.
-pub(crate) struct Array {
-    /// The whole of it, such as `keys`.
+/// The limits of an array argument, and its names in error messages.
+pub(crate) struct ArrayLimits {
+    /// The array's name, such as `keys`.
     pub name: &'static str,
-    /// One of them, such as `key`.
-    pub one: &'static str,
-    /// How many there may be.
-    pub most: usize,
-    /// How many bytes one may have.
-    pub bytes: usize,
-    /// How many bytes all may have together.
-    pub bytes_in_all: usize,
+    /// An element's name, such as `key`.
+    pub element_name: &'static str,
+    pub max_len: usize,
+    pub max_element_bytes: usize,
+    pub max_total_bytes: usize,
 }
 
-impl Array {
-    /// Copies of the bytes in an array of `count` slices. As in [`copy`], what is out of all proportion is told,
-    /// not followed.
+impl ArrayLimits {
+    /// Copies an array of `count` slices. As in [`copy`], sizes are checked before pointers are dereferenced.
     ///
     /// # Errors
     /// `InvalidArgument` naming a null pointer, to the array or in it; `TooLarge`.
@@ -141,24 +129,24 @@ impl Array {
         if count == 0 {
             return Ok(Vec::new());
         }
-        if count > self.most {
+        if count > self.max_len {
             return Err(Error::new(Kind::TooLarge, format!("too many {}", self.name))
                 .with("count", count)
-                .with("limit", self.most));
+                .with("limit", self.max_len));
         }
         if from.is_null() {
-            return Err(handles::null(self.name).with("count", count));
+            return Err(handles::null_argument(self.name).with("count", count));
         }
-        // SAFETY: not null, and by contract that many readable slices, which nobody changes during the call;
-        // far fewer than isize::MAX bytes of them.
+        // SAFETY: not null, and by contract `count` readable slices that do not change during the call. Their size
+        // is far below isize::MAX.
         let slices = unsafe { slice::from_raw_parts(from, count) };
-        let mut left = self.bytes_in_all;
-        let copies = slices.iter().enumerate().map(|(at, one)| {
-            let copied =
-                copy(*one, self.one, self.bytes).map_err(|error| error.with("index", at))?;
-            left = left.checked_sub(copied.len()).ok_or_else(|| {
+        let mut remaining = self.max_total_bytes;
+        let copies = slices.iter().enumerate().map(|(index, one)| {
+            let copied = copy(*one, self.element_name, self.max_element_bytes)
+                .map_err(|error| error.with("index", index))?;
+            remaining = remaining.checked_sub(copied.len()).ok_or_else(|| {
                 Error::new(Kind::TooLarge, format!("{} are too large in total", self.name))
-                    .with("limit", self.bytes_in_all)
+                    .with("limit", self.max_total_bytes)
             })?;
             Ok(copied)
         });
@@ -171,23 +159,23 @@ impl Array {
 /// # Errors
 /// `InvalidArgument` naming a null pointer or a text that is not UTF-8.
 pub(crate) fn text(from: *const c_char, name: &'static str) -> Result<String> {
-    let bytes = terminated(from).ok_or_else(|| handles::null(name))?;
+    let bytes = c_str(from).ok_or_else(|| handles::null_argument(name))?;
     bytes.to_str().map(str::to_owned).map_err(|error| {
         Error::new(Kind::InvalidArgument, "text is not UTF-8").with("argument", name).because(error)
     })
 }
 
-/// A copy of the caller's NUL-terminated text, which may be left out by a null pointer.
+/// Like [`text`], but null is `None`.
 ///
 /// # Errors
 /// `InvalidArgument` naming a text that is not UTF-8.
-pub(crate) fn text_if_any(from: *const c_char, name: &'static str) -> Result<Option<String>> {
+pub(crate) fn optional_text(from: *const c_char, name: &'static str) -> Result<Option<String>> {
     if from.is_null() { Ok(None) } else { text(from, name).map(Some) }
 }
 
 /// A copy of the caller's NUL-terminated text, with invalid UTF-8 replaced. Null is empty.
 pub(crate) fn lossy_text(from: *const c_char) -> String {
-    terminated(from).unwrap_or_default().to_string_lossy().into_owned()
+    c_str(from).unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// A copy of the caller's NUL-terminated path, which may be any bytes.
@@ -195,18 +183,17 @@ pub(crate) fn lossy_text(from: *const c_char) -> String {
 /// # Errors
 /// `InvalidArgument` naming a null pointer.
 pub(crate) fn path(from: *const c_char, name: &'static str) -> Result<PathBuf> {
-    let bytes = terminated(from).ok_or_else(|| handles::null(name))?;
+    let bytes = c_str(from).ok_or_else(|| handles::null_argument(name))?;
     Ok(PathBuf::from(OsStr::from_bytes(bytes.to_bytes())))
 }
 
-/// Text for C to read. It cannot hold a NUL, so a NUL in it is replaced.
-pub(crate) fn for_c(text: String) -> CString {
+/// Converts text to a C string, replacing interior NULs.
+pub(crate) fn to_c_string(text: String) -> CString {
     CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default()
 }
 
-fn terminated<'a>(from: *const c_char) -> Option<&'a CStr> {
-    // SAFETY: not null, and by contract NUL-terminated and left alone during the call, which no one
-    // here outlasts with what is borrowed.
+fn c_str<'a>(from: *const c_char) -> Option<&'a CStr> {
+    // SAFETY: not null, and by contract NUL-terminated and unchanged during the call. No caller keeps the borrow longer.
     (!from.is_null()).then(|| unsafe { CStr::from_ptr(from) })
 }
 
@@ -215,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_slice_may_be_null_and_no_other() {
+    fn only_an_empty_slice_may_be_null() {
         assert_eq!(
             copy(distkv_slice { data: ptr::null(), len: 0 }, "value", 8).unwrap(),
             Bytes::new()
@@ -226,25 +213,31 @@ mod tests {
     }
 
     #[test]
-    fn a_length_above_the_limit_is_not_followed() {
+    fn oversized_slice_is_rejected_unread() {
         let huge = distkv_slice { data: b"k".as_ptr(), len: usize::MAX };
         let error = copy(huge, "key", 8).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
         assert_eq!(error.message(), "key is too large bytes=`18446744073709551615` limit=`8`");
     }
 
-    const KEYS: Array = Array { name: "keys", one: "key", most: 3, bytes: 4, bytes_in_all: 8 };
+    const KEYS: ArrayLimits = ArrayLimits {
+        name: "keys",
+        element_name: "key",
+        max_len: 3,
+        max_element_bytes: 4,
+        max_total_bytes: 8,
+    };
 
     #[test]
-    fn an_array_is_copied_as_far_as_its_limits_allow() {
-        let (one, four) = (distkv_slice::lent(b"1"), distkv_slice::lent(b"four"));
-        let nothing = distkv_slice::nothing();
-        assert_eq!(KEYS.copy([one, nothing, four].as_ptr(), 3).unwrap(), ["1", "", "four"]);
+    fn array_copy_enforces_limits() {
+        let (one, four) = (distkv_slice::borrowed(b"1"), distkv_slice::borrowed(b"four"));
+        let empty = distkv_slice::empty();
+        assert_eq!(KEYS.copy([one, empty, four].as_ptr(), 3).unwrap(), ["1", "", "four"]);
         assert_eq!(KEYS.copy([four, four].as_ptr(), 2).unwrap(), ["four", "four"]);
         let error = KEYS.copy([four, four, one].as_ptr(), 3).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
         assert_eq!(error.message(), "keys are too large in total limit=`8`");
-        let error = KEYS.copy([one, distkv_slice::lent(b"fives")].as_ptr(), 2).unwrap_err();
+        let error = KEYS.copy([one, distkv_slice::borrowed(b"fives")].as_ptr(), 2).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
         assert_eq!(error.message(), "key is too large bytes=`5` limit=`4` index=`1`");
     }
@@ -255,40 +248,40 @@ mod tests {
         let error = KEYS.copy(ptr::null(), 2).unwrap_err();
         assert_eq!(error.kind(), Kind::InvalidArgument);
         assert_eq!(error.message(), "argument is null argument=`keys` count=`2`");
-        let lost = distkv_slice { data: ptr::null(), len: 3 };
-        let error = KEYS.copy([lost].as_ptr(), 1).unwrap_err();
+        let null_slice = distkv_slice { data: ptr::null(), len: 3 };
+        let error = KEYS.copy([null_slice].as_ptr(), 1).unwrap_err();
         assert_eq!(error.kind(), Kind::InvalidArgument);
         assert_eq!(error.message(), "argument is null argument=`key` len=`3` index=`0`");
     }
 
     #[test]
-    fn a_count_above_the_limit_is_not_followed() {
-        let one = distkv_slice::lent(b"1");
+    fn oversized_array_is_rejected_unread() {
+        let one = distkv_slice::borrowed(b"1");
         let error = KEYS.copy(&raw const one, usize::MAX).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
         assert_eq!(error.message(), "too many keys count=`18446744073709551615` limit=`3`");
     }
 
     #[test]
-    fn text_goes_in_and_out() {
+    fn strings_convert_in_both_directions() {
         let slice = distkv_slice_text(c"city".as_ptr());
         assert_eq!(copy(slice, "key", 8).unwrap(), "city");
         assert_eq!(distkv_slice_text(ptr::null()).len, 0);
         assert_eq!(text(c"city".as_ptr(), "zone").unwrap(), "city");
         assert_eq!(text(c"\xff".as_ptr(), "zone").unwrap_err().kind(), Kind::InvalidArgument);
-        assert_eq!(text_if_any(c"city".as_ptr(), "with").unwrap().as_deref(), Some("city"));
-        assert_eq!(text_if_any(ptr::null(), "with").unwrap(), None);
-        assert!(text_if_any(c"\xff".as_ptr(), "with").is_err());
+        assert_eq!(optional_text(c"city".as_ptr(), "with").unwrap().as_deref(), Some("city"));
+        assert_eq!(optional_text(ptr::null(), "with").unwrap(), None);
+        assert!(optional_text(c"\xff".as_ptr(), "with").is_err());
         assert_eq!(path(c"/\xff".as_ptr(), "data_dir").unwrap().as_os_str().as_bytes(), b"/\xff");
-        assert_eq!(for_c("a\0b".into()).to_str().unwrap(), "a\u{fffd}b");
+        assert_eq!(to_c_string("a\0b".into()).to_str().unwrap(), "a\u{fffd}b");
     }
 
     #[test]
     fn owned_bytes_are_read_and_freed() {
-        let bytes = handles::give(distkv_bytes::new(Bytes::from_static(b"Vienna")));
+        let bytes = handles::into_raw(distkv_bytes::new(Bytes::from_static(b"Vienna")));
         assert_eq!(distkv_bytes_len(bytes), 6);
-        let again = distkv_slice { data: distkv_bytes_data(bytes), len: distkv_bytes_len(bytes) };
-        assert_eq!(copy(again, "value", 8).unwrap(), "Vienna");
+        let view = distkv_slice { data: distkv_bytes_data(bytes), len: distkv_bytes_len(bytes) };
+        assert_eq!(copy(view, "value", 8).unwrap(), "Vienna");
         distkv_bytes_free(bytes);
         distkv_bytes_free(ptr::null_mut());
         assert_eq!(distkv_bytes_len(ptr::null()), 0);

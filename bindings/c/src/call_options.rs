@@ -4,11 +4,11 @@
 use std::ffi::c_int;
 
 use kvcore::api::limits::KEY_BYTES;
-use kvcore::api::{Bytes, Consistency, Error, Kind, Prefer, Result};
+use kvcore::api::{Bytes, Consistency, Prefer, Result};
 
 use crate::bytes::{self, distkv_slice};
 use crate::error::distkv_error;
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options, out_of_range, set};
 
 /// A read sees every write that was acknowledged before it began: the leader confirms its leadership with a
 /// quorum (ReadIndex).
@@ -35,10 +35,7 @@ pub extern "C" fn distkv_options_set_if_revision(
     options: *mut distkv_options,
     revision: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.call.if_revision = Some(revision);
-        Ok(())
-    })
+    assign(options, |options| options.call.if_revision = Some(revision))
 }
 
 /// Call: a put is done only if the key is absent; the same as distkv_options_set_if_revision with 0. Default: false.
@@ -49,10 +46,7 @@ pub extern "C" fn distkv_options_set_if_absent(
     options: *mut distkv_options,
     if_absent: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.call.if_absent = if_absent;
-        Ok(())
-    })
+    assign(options, |options| options.call.if_absent = if_absent)
 }
 
 /// Call or scan: the consistency level of reads, one of the DISTKV_CONSISTENCY_ constants. Default:
@@ -69,7 +63,7 @@ pub extern "C" fn distkv_options_set_consistency(
             DISTKV_CONSISTENCY_LINEARIZABLE => Consistency::Linearizable,
             DISTKV_CONSISTENCY_LEASE => Consistency::Lease,
             DISTKV_CONSISTENCY_STALE => Consistency::Stale,
-            _ => return Err(unknown("consistency", consistency)),
+            _ => return Err(out_of_range("consistency", consistency)),
         };
         Ok(())
     })
@@ -88,7 +82,7 @@ pub extern "C" fn distkv_options_set_prefer(
         options.call.prefer = match prefer {
             DISTKV_PREFER_LEADER => Prefer::Leader,
             DISTKV_PREFER_NEAREST => Prefer::Nearest,
-            _ => return Err(unknown("prefer", prefer)),
+            _ => return Err(out_of_range("prefer", prefer)),
         };
         Ok(())
     })
@@ -148,10 +142,7 @@ pub extern "C" fn distkv_options_set_reverse(
     options: *mut distkv_options,
     reverse: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.scan.reverse = reverse;
-        Ok(())
-    })
+    assign(options, |options| options.scan.reverse = reverse)
 }
 
 /// Scan: maximum number of pairs; 0 for none, UINT64_MAX for no limit. Default: no limit.
@@ -162,10 +153,7 @@ pub extern "C" fn distkv_options_set_limit(
     options: *mut distkv_options,
     limit: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.scan.limit = Some(limit);
-        Ok(())
-    })
+    assign(options, |options| options.scan.limit = Some(limit))
 }
 
 /// Scan: return keys only, with empty values. Default: false.
@@ -176,30 +164,12 @@ pub extern "C" fn distkv_options_set_keys_only(
     options: *mut distkv_options,
     keys_only: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.scan.keys_only = keys_only;
-        Ok(())
-    })
+    assign(options, |options| options.scan.keys_only = keys_only)
 }
 
-/// What C calls a way to read.
-pub(crate) fn number(consistency: Consistency) -> c_int {
-    match consistency {
-        Consistency::Linearizable => DISTKV_CONSISTENCY_LINEARIZABLE,
-        Consistency::Lease => DISTKV_CONSISTENCY_LEASE,
-        Consistency::Stale => DISTKV_CONSISTENCY_STALE,
-    }
-}
-
-/// A copy of where a scan begins or ends. No key is empty, so nothing is lost by an empty one meaning none.
+/// Copies a range bound. Keys are never empty, so an empty bound can mean unbounded.
 pub(crate) fn bound(from: distkv_slice, name: &'static str) -> Result<Option<Bytes>> {
     Ok(Some(bytes::copy(from, name, KEY_BYTES)?).filter(|bound| !bound.is_empty()))
-}
-
-fn unknown(setting: &'static str, value: c_int) -> Error {
-    Error::new(Kind::InvalidArgument, "setting out of range")
-        .with("setting", setting)
-        .with("value", value)
 }
 
 #[cfg(test)]

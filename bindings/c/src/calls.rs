@@ -2,7 +2,6 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::{c_char, c_int};
-use std::ptr;
 
 use kvcore::api;
 
@@ -12,12 +11,12 @@ use crate::error::distkv_error;
 use crate::future::{Count, distkv_future};
 use crate::handles::Out;
 use crate::options::distkv_options;
-use crate::{bytes, convert, guard, handles};
+use crate::{bytes, convert, guard};
 
 /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
 /// the new value. An absent key counts as 0.
 ///
-/// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is set
+/// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is set
 /// only if the key has no expiry yet, so later increments do not extend it.
 ///
 /// DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
@@ -43,11 +42,7 @@ pub extern "C" fn distkv_client_increment(
         let options = distkv_options::for_call(options);
         Ok(client.increment_with(key, by, ttl, options))
     };
-    guard::call(|| {
-        let out = Out::optional(value, 0);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(value, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
@@ -140,11 +135,7 @@ pub extern "C" fn distkv_client_delete_prefix(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.delete_prefix(prefix, allow_all, options))
     };
-    guard::call(|| {
-        let out = Out::optional(count, 0);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(count, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
@@ -189,11 +180,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.delete_prefix_keeping_locks(prefix, allow_all, options))
     };
-    guard::call(|| {
-        let out = Out::optional(count, 0);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(count, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments. Since API version 10.
@@ -238,11 +225,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_and_jobs(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, options))
     };
-    guard::call(|| {
-        let out = Out::optional(count, 0);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(count, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments. Since API version 13.
@@ -327,12 +310,7 @@ pub extern "C" fn distkv_client_colocations_json(
         let options = distkv_options::for_call(options);
         Ok(client.colocations(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_colocations_json, with the same arguments. Since API version 11.
@@ -380,12 +358,7 @@ pub extern "C" fn distkv_client_enqueue(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.enqueue(queue, value, delay, options))
     };
-    guard::call(|| {
-        let out = Out::optional(id, ptr::null_mut());
-        let result = guard::wait(start)?.into();
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::optional_bytes_output(id, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_enqueue, with the same arguments. Since API version 11.
@@ -440,12 +413,7 @@ pub extern "C" fn distkv_client_enqueue_many(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.enqueue_many(queue, values, delay, options))
     };
-    guard::call(|| {
-        let out = Out::optional(ids, ptr::null_mut());
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::optional_bytes_output(ids, || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_enqueue_many, with the same arguments. Since API version 13.
@@ -472,8 +440,8 @@ pub extern "C" fn distkv_client_enqueue_many_async(
 }
 
 /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of either,
-/// so the call can be repeated after a timeout. The window starts when the job is added, and goes on when it is
-/// done.
+/// so the call can be repeated after a timeout. The window starts when the job is added, and continues after it
+/// is done.
 ///
 /// DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
 /// distkv_client_enqueue does. Since API version 13.
@@ -508,12 +476,7 @@ pub extern "C" fn distkv_client_enqueue_once(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.enqueue_once(queue, value, key, window, delay, options))
     };
-    guard::call(|| {
-        let out = Out::optional(id, ptr::null_mut());
-        let result = guard::wait(start)?.into();
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::optional_bytes_output(id, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_enqueue_once, with the same arguments. Since API version 13.
@@ -560,12 +523,7 @@ pub extern "C" fn distkv_client_queues_json(
         let options = distkv_options::for_call(options);
         Ok(client.queues(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_queues_json, with the same arguments. Since API version 13.
@@ -604,12 +562,7 @@ pub extern "C" fn distkv_client_queue_stats_json(
         let options = distkv_options::for_call(options);
         Ok(client.queue_stats(queue, options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_queue_stats_json, with the same arguments. Since API version 11.
@@ -653,12 +606,7 @@ pub extern "C" fn distkv_client_dead_jobs_json(
         let options = distkv_options::for_call(options);
         Ok(client.dead_jobs(queue, limit, options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_dead_jobs_json, with the same arguments. Since API version 11.
@@ -704,11 +652,7 @@ pub extern "C" fn distkv_client_requeue_job(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.requeue_job(queue, id, options))
     };
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_requeue_job, with the same arguments. Since API version 11.
@@ -752,11 +696,7 @@ pub extern "C" fn distkv_client_requeue_dead_jobs(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.requeue_dead_jobs(queue, options))
     };
-    guard::call(|| {
-        let out = Out::optional(count, 0);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(count, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments. Since API version 13.
@@ -801,11 +741,7 @@ pub extern "C" fn distkv_client_delete_job(
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.delete_job(queue, id, options))
     };
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(guard::wait(start)?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_delete_job, with the same arguments. Since API version 11.
@@ -846,12 +782,7 @@ pub extern "C" fn distkv_client_status_json(
         let client = distkv_client::get(client)?;
         Ok(client.status())
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_status_json, with the same arguments.
@@ -884,12 +815,7 @@ pub extern "C" fn distkv_client_members_json(
         let client = distkv_client::get(client)?;
         Ok(client.members())
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_members_json, with the same arguments.
@@ -925,12 +851,7 @@ pub extern "C" fn distkv_client_ring_json(
         let client = distkv_client::get(client)?;
         Ok(client.ring())
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_ring_json, with the same arguments.
@@ -976,12 +897,7 @@ pub extern "C" fn distkv_client_plan_json(
         let options = distkv_options::for_call(options);
         Ok(client.plan(with, without, options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_plan_json, with the same arguments.
@@ -1198,12 +1114,7 @@ pub extern "C" fn distkv_client_tune(
         let options = distkv_options::for_call(options);
         Ok(client.tune(change, options))
     };
-    guard::call(|| {
-        let out = Out::optional(json, ptr::null_mut());
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::optional_bytes_output(json, || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_tune, with the same arguments.
@@ -1242,12 +1153,7 @@ pub extern "C" fn distkv_client_health_json(
         let options = distkv_options::for_call(options);
         Ok(client.health(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_health_json, with the same arguments. Since API version 9.
@@ -1320,12 +1226,7 @@ pub extern "C" fn distkv_client_health_report_json(
         let options = distkv_options::for_call(options);
         Ok(client.health_report(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_health_report_json, with the same arguments. Since API version 13.
@@ -1369,12 +1270,7 @@ pub extern "C" fn distkv_client_ok_to_stop_json(
         let options = distkv_options::for_call(options);
         Ok(client.ok_to_stop(node, options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments. Since API version 9.
@@ -1455,12 +1351,7 @@ pub extern "C" fn distkv_client_upgrade_status_json(
         let options = distkv_options::for_call(options);
         Ok(client.upgrade_status(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_upgrade_status_json, with the same arguments. Since API version 9.
@@ -1539,12 +1430,7 @@ pub extern "C" fn distkv_client_scaling_json(
         let options = distkv_options::for_call(options);
         Ok(client.scaling(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
@@ -1588,12 +1474,7 @@ pub extern "C" fn distkv_client_rescale(
         let options = distkv_options::for_call(options);
         Ok(client.rescale(change, options))
     };
-    guard::call(|| {
-        let out = Out::optional(json, ptr::null_mut());
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::optional_bytes_output(json, || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
@@ -1683,12 +1564,7 @@ pub extern "C" fn distkv_client_plan_scaling_json(
         let options = distkv_options::for_call(options);
         Ok(client.plan_scaling(with, without, change, options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
@@ -2083,12 +1959,7 @@ pub extern "C" fn distkv_client_create_token(
         let options = distkv_options::for_call(options);
         Ok(client.create_token(&user, options))
     };
-    guard::call(|| {
-        let out = Out::required(token, "token", ptr::null_mut())?;
-        let result = guard::wait(start)?.into();
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(token, "token", || guard::wait(start))
 }
 
 /// Asynchronous form of distkv_client_create_token, with the same arguments. Since API version 3.
@@ -2166,12 +2037,7 @@ pub extern "C" fn distkv_client_access_list_json(
         let options = distkv_options::for_call(options);
         Ok(client.access_list(options))
     };
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        let result = convert::json(guard::wait(start)?)?;
-        out.set_with(|| handles::give(distkv_bytes::new(result)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
 /// Asynchronous form of distkv_client_access_list_json, with the same arguments. Since API version 3.

@@ -2,7 +2,6 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
-use std::ptr;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
 use kvcore::api::{Client, Entry, Node, Op, Result, Revision, may_wait};
@@ -10,7 +9,7 @@ use kvcore::api::{Client, Entry, Node, Op, Result, Revision, may_wait};
 use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::error::distkv_error;
 use crate::future::distkv_future;
-use crate::handles::{Out, Slot};
+use crate::handles::Slot;
 use crate::options::distkv_options;
 use crate::{bytes, guard, handles, version};
 
@@ -33,7 +32,7 @@ impl distkv_client {
     }
 
     pub(crate) fn get(client: *const distkv_client) -> Result<Client> {
-        handles::look(client, "client", |handle| handle.client.get())
+        handles::with_ref(client, "client", |handle| handle.client.get())
     }
 }
 
@@ -56,11 +55,9 @@ pub extern "C" fn distkv_client_open_v(
     options: *const distkv_options,
     client: *mut *mut distkv_client,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(client, "client", ptr::null_mut())?;
+    guard::output(client, "client", &|| {
         let connected = guard::wait(|| open(api_version, endpoints, options))?;
-        out.set(handles::give(distkv_client::new(connected)?));
-        Ok(())
+        distkv_client::new(connected)
     })
 }
 
@@ -87,6 +84,18 @@ fn open(
     Ok(distkv_options::for_client(options).connect(&endpoints))
 }
 
+/// Takes the result of distkv_client_open_async. Blocks until the future is complete.
+///
+/// @param client Receives the client, NULL on failure. Free it with distkv_client_free.
+/// @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_client(
+    future: *const distkv_future,
+    client: *mut *mut distkv_client,
+) -> *mut distkv_error {
+    guard::output(client, "client", &|| distkv_future::take(future))
+}
+
 /// Sets the value of a key, and blocks until the write is committed by a quorum of the key's replicas.
 ///
 /// @param key      1 byte to 16 KiB. Borrowed for the call.
@@ -107,11 +116,7 @@ pub extern "C" fn distkv_client_put(
     options: *const distkv_options,
     revision: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(revision, 0);
-        out.set(guard::wait(|| put(client, key, value, options))?);
-        Ok(())
-    })
+    guard::scalar_output(revision, || guard::wait(|| put(client, key, value, options)))
 }
 
 /// Asynchronous form of distkv_client_put. Returns as soon as the key and the value are copied. The arguments
@@ -164,17 +169,7 @@ pub extern "C" fn distkv_client_get(
     value: *mut *mut distkv_bytes,
     revision: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let found = Out::optional(found, false);
-        let revision = Out::optional(revision, 0);
-        let value = Out::required(value, "value", ptr::null_mut())?;
-        if let Some(entry) = guard::wait(|| get(client, key, options))? {
-            found.set(true);
-            revision.set(entry.revision);
-            value.set(handles::give(distkv_bytes::read(entry)));
-        }
-        Ok(())
-    })
+    guard::entry_output(found, value, revision, || guard::wait(|| get(client, key, options)))
 }
 
 /// Asynchronous form of distkv_client_get, with the same arguments.
@@ -214,11 +209,7 @@ pub extern "C" fn distkv_client_delete(
     options: *const distkv_options,
     existed: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(guard::wait(|| delete(client, key, options))?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || guard::wait(|| delete(client, key, options)))
 }
 
 /// Asynchronous form of distkv_client_delete, with the same arguments.
@@ -255,11 +246,11 @@ fn delete(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut distkv_error {
     guard::call(|| {
-        handles::look(client, "client", |handle| {
+        handles::with_ref(client, "client", |handle| {
             if handle.node.is_some() {
                 may_wait()?;
             }
-            handle.client.close_anywhere(close)?;
+            handle.client.close_callback_safe(close)?;
             handle.node.as_ref().map_or(Ok(()), |node| node.close(|node| node.close()))
         })
     })
@@ -269,12 +260,10 @@ pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut dist
 /// before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_free(client: *mut distkv_client) {
-    guard::answer((), || {
-        if let Some(handle) = handles::take_back(client) {
-            handle.client.end(close);
-            if let Some(node) = handle.node {
-                node.end(|node| node.close());
-            }
+    handles::free(client, |handle| {
+        handle.client.destroy(close);
+        if let Some(node) = handle.node {
+            node.destroy(|node| node.close());
         }
     });
 }

@@ -14,7 +14,7 @@ use crate::future::distkv_future;
 use crate::handles::Out;
 use crate::many::distkv_batch;
 use crate::options::distkv_options;
-use crate::{bytes, call_options, guard, handles};
+use crate::{bytes, call_options, guard, handles, unwind};
 
 /// The conditions of distkv_client_commit, indexed from 0 in the order they were added. Owned by the caller, who
 /// frees it with distkv_checks_free; it depends on no other handle. Only one thread may modify it at a time.
@@ -23,7 +23,7 @@ pub struct distkv_checks(Result<Vec<Check>>);
 /// Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe. Since API version 4.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_new() -> *mut distkv_checks {
-    guard::answer(ptr::null_mut(), || handles::give(distkv_checks(Ok(Vec::new()))))
+    unwind::catch_or(ptr::null_mut(), || handles::into_raw(distkv_checks(Ok(Vec::new()))))
 }
 
 /// Adds a check that a key has a revision. Since API version 4.
@@ -84,9 +84,9 @@ pub extern "C" fn distkv_checks_prefix(
 
 fn add(checks: *mut distkv_checks, check: impl FnOnce() -> Result<Check>) -> *mut distkv_error {
     guard::call(|| {
-        handles::change(checks, "checks", |checks| {
-            let check = check().inspect_err(|error| checks.0 = Err(error.again()))?;
-            checks.0.as_mut().map_err(|error| error.again())?.push(check);
+        handles::with_mut(checks, "checks", |checks| {
+            let check = check().inspect_err(|error| checks.0 = Err(error.duplicate()))?;
+            checks.0.as_mut().map_err(|error| error.duplicate())?.push(check);
             Ok(())
         })
     })
@@ -95,7 +95,7 @@ fn add(checks: *mut distkv_checks, check: impl FnOnce() -> Result<Check>) -> *mu
 /// Frees a list of checks. NULL does nothing. No other thread may be using it. Since API version 4.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_free(checks: *mut distkv_checks) {
-    guard::answer((), || drop(handles::take_back(checks)));
+    handles::free(checks, drop);
 }
 
 /// Applies all writes atomically, across partitions, if all checks hold. Since API version 4.
@@ -118,9 +118,7 @@ pub extern "C" fn distkv_client_commit(
     guard::call(|| {
         let out = Out::optional(answers, ptr::null_mut());
         let changed = guard::wait(|| commit(client, checks, writes, options))?;
-        if !answers.is_null() {
-            out.set(handles::give(results(changed)));
-        }
+        out.set_with(|| handles::into_raw(results(changed)));
         Ok(())
     })
 }
@@ -145,10 +143,10 @@ fn commit(
     options: *const distkv_options,
 ) -> Result<Op<Vec<Changed>>> {
     let client = distkv_client::get(client)?;
-    let checks = handles::look(checks, "checks", |checks| {
-        checks.0.as_ref().cloned().map_err(|error| error.again())
+    let checks = handles::with_ref(checks, "checks", |checks| {
+        checks.0.as_ref().cloned().map_err(|error| error.duplicate())
     })?;
-    let writes = handles::look(writes, "writes", |writes| Ok(writes.changes.clone()))?;
+    let writes = handles::with_ref(writes, "writes", |writes| Ok(writes.changes.clone()))?;
     distkv_options::reject_expiry(options)?;
     let fence = distkv_options::fence(options)?;
     Ok(client.commit_with(checks, writes, fence, distkv_options::for_call(options)))

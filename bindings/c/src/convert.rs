@@ -42,11 +42,11 @@ pub(crate) fn partition_id(partition: u32) -> Result<PartitionId> {
 pub(crate) fn list<T>(
     text: *const c_char,
     name: &'static str,
-    one: impl Fn(&str) -> Result<T>,
+    parse: impl Fn(&str) -> Result<T>,
 ) -> Result<Vec<T>> {
-    match bytes::text_if_any(text, name)?.as_deref() {
+    match bytes::optional_text(text, name)?.as_deref() {
         None | Some("") => Ok(Vec::new()),
-        Some(text) => text.split(',').map(one).collect(),
+        Some(text) => text.split(',').map(parse).collect(),
     }
 }
 
@@ -56,12 +56,12 @@ pub(crate) fn newcomer(text: &str) -> Result<Newcomer> {
         Some((weight, zone)) => (weight, Some(zone.to_owned())),
         None => (text, None),
     };
-    let wrong = || {
+    let invalid = || {
         Error::new(Kind::InvalidArgument, "a node to add must be WEIGHT or WEIGHT:ZONE")
             .with("newcomer", text)
     };
     if zone.as_deref() == Some("") {
-        return Err(wrong());
+        return Err(invalid());
     }
-    Ok(Newcomer { weight: weight.parse().map_err(|_| wrong())?, zone })
+    Ok(Newcomer { weight: weight.parse().map_err(|_| invalid())?, zone })
 }

@@ -11,11 +11,10 @@ use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::{self, distkv_future};
-use crate::handles::Out;
-use crate::lock::{self, distkv_lock};
+use crate::lock::distkv_lock;
 use crate::options::distkv_options;
-use crate::watch::{self, distkv_watch};
-use crate::{bytes, guard, handles};
+use crate::watch::distkv_watch;
+use crate::{bytes, guard};
 
 /// Blocks until the caller is the leader of an election. Resign with distkv_lock_release. `ttl_ms`, `wait_ms` and
 /// `lock` are as for distkv_client_lock. Since API version 5.
@@ -32,11 +31,7 @@ pub extern "C" fn distkv_client_campaign(
     wait_ms: u32,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    lock::output(lock, &|| {
-        distkv_lock::new(guard::wait(|| {
-            campaign(client, name, value, ttl_ms, wait_ms, ptr::null())
-        })?)
-    })
+    distkv_client_campaign_with(client, name, value, ttl_ms, wait_ms, ptr::null(), lock)
 }
 
 /// Asynchronous form of distkv_client_campaign, with the same arguments. Cancel the future to stop waiting; freeing
@@ -51,10 +46,7 @@ pub extern "C" fn distkv_client_campaign_async(
     ttl_ms: u64,
     wait_ms: u32,
 ) -> *mut distkv_future {
-    distkv_future::begin(
-        || campaign(client, name, value, ttl_ms, wait_ms, ptr::null()),
-        distkv_lock::new,
-    )
+    distkv_client_campaign_with_async(client, name, value, ttl_ms, wait_ms, ptr::null())
 }
 
 /// Like distkv_client_campaign, with options. Since API version 10.
@@ -71,7 +63,7 @@ pub extern "C" fn distkv_client_campaign_with(
     options: *const distkv_options,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    lock::output(lock, &|| {
+    guard::nullable_output(lock, "lock", &|| {
         distkv_lock::new(guard::wait(|| campaign(client, name, value, ttl_ms, wait_ms, options))?)
     })
 }
@@ -106,13 +98,8 @@ fn campaign(
     let name = bytes::copy(name, "name", KEY_BYTES)?;
     let value = bytes::copy(value, "value", VALUE_BYTES)?;
     let options = distkv_options::for_lock(options);
-    Ok(client.campaign_with(
-        name,
-        value,
-        Duration::from_millis(ttl_ms),
-        future::limit(wait_ms),
-        options,
-    ))
+    let (ttl, wait) = (Duration::from_millis(ttl_ms), future::limit(wait_ms));
+    Ok(client.campaign_with(name, value, ttl, wait, options))
 }
 
 /// Reads the current leader of an election. An election without a leader is not an error. Since API version 5.
@@ -131,15 +118,8 @@ pub extern "C" fn distkv_client_leader(
     value: *mut *mut distkv_bytes,
     token: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let token = Out::optional(token, 0);
-        let value = Out::required(value, "value", ptr::null_mut())?;
-        if let Some(entry) = guard::wait(|| leader(client, name, options))? {
-            token.set(entry.revision);
-            value.set(handles::give(distkv_bytes::read(entry)));
-        }
-        Ok(())
-    })
+    let read = || guard::wait(|| leader(client, name, options));
+    guard::entry_output(ptr::null_mut(), value, token, read)
 }
 
 /// Asynchronous form of distkv_client_leader, with the same arguments. Since API version 5.
@@ -179,7 +159,9 @@ pub extern "C" fn distkv_client_observe(
     options: *const distkv_options,
     watch: *mut *mut distkv_watch,
 ) -> *mut distkv_error {
-    watch::output(watch, &|| distkv_watch::new(guard::wait(|| observe(client, name, options))?))
+    guard::output(watch, "watch", &|| {
+        distkv_watch::new(guard::wait(|| observe(client, name, options))?)
+    })
 }
 
 /// Asynchronous form of distkv_client_observe, with the same arguments. Since API version 5.

@@ -5,7 +5,7 @@ use std::ffi::{CString, c_char, c_int};
 
 use kvcore::api::{Error, Kind};
 
-use crate::{bytes, guard, handles};
+use crate::{bytes, handles, unwind};
 
 /// No error.
 pub const DISTKV_OK: c_int = 0;
@@ -54,14 +54,14 @@ pub const DISTKV_SESSION_EXPIRED: c_int = 19;
 /// handle. May be read from any thread.
 pub struct distkv_error {
     error: Error,
-    /// That of the error's kind, or an application's own.
+    /// The code of the error's kind, or an application-defined code.
     code: c_int,
     message: CString,
 }
 
 impl distkv_error {
     pub(crate) fn new(error: Error) -> distkv_error {
-        let message = bytes::for_c(error.to_string());
+        let message = bytes::to_c_string(error.to_string());
         let code = c_int::try_from(error.kind().code()).unwrap_or(DISTKV_INTERNAL);
         distkv_error { error, code, message }
     }
@@ -85,25 +85,23 @@ impl From<Error> for distkv_error {
 /// @return The error, never NULL; one with DISTKV_INVALID_ARGUMENT if an argument is invalid. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_new(code: c_int, message: *const c_char) -> *mut distkv_error {
-    let created = guard::catch(|| {
+    let created = unwind::catch(|| {
         if code >= 0 {
-            let why = "an application's error code must be negative";
-            return Err(Error::new(Kind::InvalidArgument, why).with("code", code));
+            let message = "an application's error code must be negative";
+            return Err(Error::new(Kind::InvalidArgument, message).with("code", code));
         }
-        let message = bytes::for_c(bytes::text(message, "message")?);
+        let message = bytes::to_c_string(bytes::text(message, "message")?);
         let error = Error::new(Kind::InvalidArgument, "application error");
         Ok(distkv_error { error, code, message })
     });
-    handles::give(created.unwrap_or_else(distkv_error::new))
+    handles::into_raw(created.unwrap_or_else(distkv_error::new))
 }
 
 /// The error's code, one of the DISTKV_ constants; a newer library may return one that this header does not
 /// know. Negative for an error from distkv_error_new. DISTKV_OK if `error` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_code(error: *const distkv_error) -> c_int {
-    guard::answer(DISTKV_OK, || {
-        handles::look_if_any(error, |error| error.map_or(DISTKV_OK, |error| error.code))
-    })
+    handles::read(error, DISTKV_OK, |error| error.code)
 }
 
 /// Whether the same call may succeed if made again. false if `error` is NULL. Thread-safe.
@@ -138,21 +136,17 @@ pub extern "C" fn distkv_error_failed_check(error: *const distkv_error) -> i64 {
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_message(error: *const distkv_error) -> *const c_char {
-    guard::answer(c"".as_ptr(), || {
-        handles::look_if_any(error, |error| error.map_or(c"".as_ptr(), |e| e.message.as_ptr()))
-    })
+    handles::read(error, c"".as_ptr(), |e| e.message.as_ptr())
 }
 
 /// Frees an error, and with it its message. NULL does nothing. No other thread may be using it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_free(error: *mut distkv_error) {
-    guard::answer((), || drop(handles::take_back(error)));
+    handles::free(error, drop);
 }
 
-fn read<T: Copy>(error: *const distkv_error, none: T, read: impl FnOnce(&Error) -> T) -> T {
-    guard::answer(none, || {
-        handles::look_if_any(error, |error| error.map_or(none, |error| read(&error.error)))
-    })
+fn read<T: Copy>(error: *const distkv_error, default: T, read: impl FnOnce(&Error) -> T) -> T {
+    handles::read(error, default, |error| read(&error.error))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use kvcore::api::Event;
 
 use crate::bytes::distkv_slice;
-use crate::{guard, handles};
+use crate::handles;
 
 /// A put or delete that a watch delivered. Owned by the caller, who frees it with distkv_event_free; it depends on
 /// no other handle. May be read from any thread.
@@ -26,43 +26,45 @@ impl distkv_event {
 /// distkv_event_free. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_key(event: *const distkv_event) -> distkv_slice {
-    read(event, distkv_slice::nothing(), |handle| distkv_slice::lent(&handle.event.key))
+    handles::read(event, distkv_slice::empty(), |handle| distkv_slice::borrowed(&handle.event.key))
 }
 
 /// Returns the new value; empty for a delete, for the synced marker, and if `event` is NULL. Borrowed, and valid
 /// until distkv_event_free. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_value(event: *const distkv_event) -> distkv_slice {
-    let none = distkv_slice::nothing();
-    read(event, none, |handle| handle.event.value.as_deref().map_or(none, distkv_slice::lent))
+    let none = distkv_slice::empty();
+    handles::read(event, none, |handle| {
+        handle.event.value.as_deref().map_or(none, distkv_slice::borrowed)
+    })
 }
 
 /// Returns whether the key was deleted or has expired. false for the synced marker, and if `event` is NULL.
 /// Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_deleted(event: *const distkv_event) -> bool {
-    read(event, false, |handle| handle.event.value.is_none() && !handle.event.synced)
+    handles::read(event, false, |handle| handle.event.value.is_none() && !handle.event.synced)
 }
 
 /// Returns whether this is the marker that distkv_options_set_mark_synced asks for, and not a change. false if
 /// `event` is NULL. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_synced(event: *const distkv_event) -> bool {
-    read(event, false, |handle| handle.event.synced)
+    handles::read(event, false, |handle| handle.event.synced)
 }
 
 /// Returns the revision of the change; 0 if `event` is NULL. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_revision(event: *const distkv_event) -> u64 {
-    read(event, 0, |handle| handle.event.revision)
+    handles::read(event, 0, |handle| handle.event.revision)
 }
 
 /// Returns the position after this event, for distkv_options_set_cursor: printable ASCII, not NUL-terminated; empty
 /// if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_cursor(event: *const distkv_event) -> distkv_slice {
-    read(event, distkv_slice::nothing(), |handle| {
-        distkv_slice::lent(handle.cursor.get_or_init(|| handle.event.cursor()).as_bytes())
+    handles::read(event, distkv_slice::empty(), |handle| {
+        distkv_slice::borrowed(handle.cursor.get_or_init(|| handle.event.cursor()).as_bytes())
     })
 }
 
@@ -70,9 +72,5 @@ pub extern "C" fn distkv_event_cursor(event: *const distkv_event) -> distkv_slic
 /// Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_free(event: *mut distkv_event) {
-    guard::answer((), || drop(handles::take_back(event)));
-}
-
-fn read<T: Copy>(event: *const distkv_event, none: T, read: impl FnOnce(&distkv_event) -> T) -> T {
-    guard::answer(none, || handles::look_if_any(event, |event| event.map_or(none, read)))
+    handles::free(event, drop);
 }

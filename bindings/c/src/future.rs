@@ -8,16 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kvcore::api::{Bytes, Entry, Error, Kind, Op, Result, Revision};
+use kvcore::api::{Bytes, Error, Kind, Op, Result, Revision};
 
 use crate::answers::distkv_answers;
 use crate::bytes::distkv_bytes;
-use crate::client::distkv_client;
 use crate::error::distkv_error;
-use crate::handles::{Out, Slot, UserData};
-use crate::node::distkv_node;
-use crate::transaction::distkv_transaction;
-use crate::{guard, handles};
+use crate::handles::{Slot, UserData};
+use crate::{guard, handles, unwind};
 
 /// An asynchronous call and its result. Every _async function returns a future immediately, never NULL, and
 /// reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
@@ -45,12 +42,8 @@ pub extern "C" fn distkv_future_wait(
     timeout_ms: u32,
     ready: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(ready, false);
-        let call = distkv_future::get(future)?;
-        out.set(call.is_ready_within(limit(timeout_ms).unwrap_or(FOREVER))?);
-        Ok(())
-    })
+    let timeout = limit(timeout_ms).unwrap_or(FOREVER);
+    guard::scalar_output(ready, || distkv_future::get(future)?.is_ready_within(timeout))
 }
 
 /// Whether a future is complete, so that its result can be taken without blocking. true also for one that can
@@ -58,7 +51,7 @@ pub extern "C" fn distkv_future_wait(
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_is_ready(future: *const distkv_future) -> bool {
-    guard::answer(true, || distkv_future::get(future).map_or(true, |call| call.is_ready()))
+    unwind::catch_or(true, || distkv_future::get(future).map_or(true, |call| call.is_ready()))
 }
 
 /// Registers a callback that runs exactly once when the future completes, even if its client or node is closed.
@@ -79,17 +72,17 @@ pub extern "C" fn distkv_future_on_ready(
     user_data: *mut c_void,
 ) -> *mut distkv_error {
     guard::call(|| {
-        let callback = callback.ok_or_else(|| handles::null("callback"))?;
+        let callback = callback.ok_or_else(|| handles::null_argument("callback"))?;
         let user_data = UserData::new(user_data);
         let call = distkv_future::get(future)?;
-        handles::look(future, "future", |future| {
+        handles::with_ref(future, "future", |future| {
             if future.has_callback.swap(true, Ordering::AcqRel) {
                 return Err(Error::new(Kind::InvalidArgument, "the future has a callback already"));
             }
             Ok(())
         })?;
-        // The callback may free the future: from here on only the call itself is touched.
-        call.call_back(Box::new(move || callback(user_data.get())));
+        // The callback may free the future, so only `call` is used from here on.
+        call.on_ready(Box::new(move || callback(user_data.get())));
         Ok(())
     })
 }
@@ -101,41 +94,7 @@ pub extern "C" fn distkv_future_on_ready(
 /// DISTKV_INVALID_ARGUMENT (`future` is NULL), DISTKV_FORKED, DISTKV_WOULD_DEADLOCK. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_error(future: *const distkv_future) -> *mut distkv_error {
-    guard::call(|| distkv_future::get(future)?.settle())
-}
-
-/// Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
-/// is closed when the future is freed.
-///
-/// @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
-///             distkv_node_free.
-/// @return As distkv_node_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_future_get_node(
-    future: *const distkv_future,
-    node: *mut *mut distkv_node,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(node, "node", ptr::null_mut())?;
-        out.set(handles::give(distkv_future::take::<distkv_node>(future)?));
-        Ok(())
-    })
-}
-
-/// Takes the result of distkv_client_open_async. Blocks until the future is complete.
-///
-/// @param client Receives the client, NULL on failure. Free it with distkv_client_free.
-/// @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_future_get_client(
-    future: *const distkv_future,
-    client: *mut *mut distkv_client,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(client, "client", ptr::null_mut())?;
-        out.set(handles::give(distkv_future::take::<distkv_client>(future)?));
-        Ok(())
-    })
+    guard::call(|| distkv_future::get(future)?.wait())
 }
 
 /// Takes the result of distkv_client_put_async or distkv_client_update_async. Blocks until the future is
@@ -150,11 +109,7 @@ pub extern "C" fn distkv_future_get_revision(
     future: *const distkv_future,
     revision: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(revision, 0);
-        out.set(distkv_future::take::<Revision>(future)?);
-        Ok(())
-    })
+    guard::scalar_output(revision, || distkv_future::take::<Revision>(future))
 }
 
 /// Takes the result of distkv_client_get_async, distkv_transaction_get_async or distkv_client_leader_async. Blocks
@@ -173,17 +128,7 @@ pub extern "C" fn distkv_future_get_value(
     value: *mut *mut distkv_bytes,
     revision: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let found = Out::optional(found, false);
-        let revision = Out::optional(revision, 0);
-        let value = Out::required(value, "value", ptr::null_mut())?;
-        if let Some(entry) = distkv_future::take::<Option<Entry>>(future)? {
-            found.set(true);
-            revision.set(entry.revision);
-            value.set(handles::give(distkv_bytes::read(entry)));
-        }
-        Ok(())
-    })
+    guard::entry_output(found, value, revision, || distkv_future::take(future))
 }
 
 /// Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async,
@@ -198,11 +143,7 @@ pub extern "C" fn distkv_future_get_existed(
     future: *const distkv_future,
     existed: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(distkv_future::take::<bool>(future)?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || distkv_future::take::<bool>(future))
 }
 
 /// Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async,
@@ -217,11 +158,7 @@ pub extern "C" fn distkv_future_get_answers(
     future: *const distkv_future,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(distkv_future::take::<distkv_answers>(future)?));
-        Ok(())
-    })
+    guard::output(answers, "answers", &|| distkv_future::take(future))
 }
 
 /// Takes the result of a call that returns JSON, such as distkv_client_status_json_async or
@@ -236,11 +173,7 @@ pub extern "C" fn distkv_future_get_json(
     future: *const distkv_future,
     json: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(json, "json", ptr::null_mut())?;
-        out.set(handles::give(distkv_bytes::new(distkv_future::take::<Bytes>(future)?)));
-        Ok(())
-    })
+    guard::bytes_output(json, "json", || distkv_future::take::<Bytes>(future))
 }
 
 /// Takes the result of distkv_client_create_token_async, distkv_client_enqueue_async or distkv_node_metrics_async.
@@ -255,11 +188,7 @@ pub extern "C" fn distkv_future_get_text(
     future: *const distkv_future,
     text: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(text, "text", ptr::null_mut())?;
-        out.set(handles::give(distkv_bytes::new(distkv_future::take::<String>(future)?.into())));
-        Ok(())
-    })
+    guard::bytes_output(text, "text", || distkv_future::take::<String>(future))
 }
 
 /// Takes the result of distkv_client_increment_async. Blocks until the future is complete. Since API version 4.
@@ -271,11 +200,7 @@ pub extern "C" fn distkv_future_get_integer(
     future: *const distkv_future,
     value: *mut i64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(value, 0);
-        out.set(distkv_future::take::<i64>(future)?);
-        Ok(())
-    })
+    guard::scalar_output(value, || distkv_future::take::<i64>(future))
 }
 
 /// A number of keys. It has its own type so that it cannot be taken as a revision.
@@ -292,30 +217,7 @@ pub extern "C" fn distkv_future_get_count(
     future: *const distkv_future,
     count: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(count, 0);
-        out.set(distkv_future::take::<Count>(future)?.0);
-        Ok(())
-    })
-}
-
-/// Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
-/// is complete. Since API version 4.
-///
-/// @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
-/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
-/// Thread-safe.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_future_get_transaction(
-    future: *const distkv_future,
-    next: *mut *mut distkv_transaction,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(next, "next", ptr::null_mut())?;
-        let attempt = distkv_future::take::<Option<distkv_transaction>>(future)?;
-        out.set(attempt.map_or(ptr::null_mut(), handles::give));
-        Ok(())
-    })
+    guard::scalar_output(count, || Ok(distkv_future::take::<Count>(future)?.0))
 }
 
 /// Cancels a call: its future fails with DISTKV_CANCELLED unless it is already complete. A write already sent
@@ -323,7 +225,7 @@ pub extern "C" fn distkv_future_get_transaction(
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_cancel(future: *const distkv_future) {
-    guard::answer((), || {
+    unwind::catch_or((), || {
         if let Ok(call) = distkv_future::get(future) {
             call.cancel();
         }
@@ -335,14 +237,9 @@ pub extern "C" fn distkv_future_cancel(future: *const distkv_future) {
 /// in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_free(future: *mut distkv_future) {
-    guard::answer((), || {
-        if let Some(future) = handles::take_back(future) {
-            future.call.end(|_| Ok(()));
-        }
-    });
+    handles::free(future, |future| future.call.destroy(|_| Ok(())));
 }
 
-/// Far enough away for any caller.
 const FOREVER: Duration = Duration::MAX;
 
 /// The time limit of a wait; 0 means none.
@@ -351,80 +248,81 @@ pub(crate) fn limit(timeout_ms: u32) -> Option<Duration> {
 }
 
 impl distkv_future {
-    /// A future of what `start` begins; its result is turned into what C takes once it is taken. What `start`
-    /// refuses is the future's error.
+    /// Wraps the operation from `start` in a future. An error from `start` fails the future. `convert` runs when
+    /// the result is taken.
     pub(crate) fn begin<T: Send + 'static, R: 'static>(
         start: impl FnOnce() -> Result<Op<T>>,
         convert: fn(T) -> Result<R>,
     ) -> *mut distkv_future {
-        let op = guard::catch(start).unwrap_or_else(|error| Op::ready(Err(error)));
-        guard::answer(ptr::null_mut(), || {
-            let call: Arc<dyn Call> = Arc::new(Begun { op, convert });
+        let op = unwind::catch(start).unwrap_or_else(|error| Op::ready(Err(error)));
+        unwind::catch_or(ptr::null_mut(), || {
+            let call: Arc<dyn Call> = Arc::new(TypedCall { op, convert });
             let future = |call| distkv_future { call, has_callback: AtomicBool::new(false) };
-            // Fails only where there is no memory for a fork handler, and so none for anything else.
-            Slot::new("future", call).map_or(ptr::null_mut(), |call| handles::give(future(call)))
+            // Fails only if registering the fork handler runs out of memory.
+            Slot::new("future", call)
+                .map_or(ptr::null_mut(), |call| handles::into_raw(future(call)))
         })
     }
 
     fn get(future: *const distkv_future) -> Result<Arc<dyn Call>> {
-        handles::look(future, "future", |future| future.call.get())
+        handles::with_ref(future, "future", |future| future.call.get())
     }
 
-    /// Takes a result of that type, once it is there.
+    /// Waits for the result and takes it as an `R`.
     pub(crate) fn take<R: 'static>(future: *const distkv_future) -> Result<R> {
-        let mut place: Option<R> = None;
-        distkv_future::get(future)?.give(&mut place)?;
-        place.ok_or_else(|| Error::internal("a completed future returned no result"))
+        let mut out: Option<R> = None;
+        distkv_future::get(future)?.take_into(&mut out)?;
+        out.ok_or_else(|| Error::internal("a completed future returned no result"))
     }
 }
 
-/// A call whose result may be of any type.
+/// A call with a type-erased result.
 trait Call: Send + Sync {
     fn is_ready(&self) -> bool;
-    fn is_ready_within(&self, patience: Duration) -> Result<bool>;
-    /// Blocks until the call is over, and answers what went wrong.
-    fn settle(&self) -> Result<()>;
-    /// Puts the result into an `Option` of its own type.
-    fn give(&self, place: &mut dyn Any) -> Result<()>;
-    fn call_back(&self, callback: Box<dyn FnOnce() + Send>);
+    fn is_ready_within(&self, timeout: Duration) -> Result<bool>;
+    /// Blocks until the call completes, and returns its error, if any.
+    fn wait(&self) -> Result<()>;
+    /// Moves the result into `out`, which must be an `Option` of the result type.
+    fn take_into(&self, out: &mut dyn Any) -> Result<()>;
+    fn on_ready(&self, callback: Box<dyn FnOnce() + Send>);
     fn cancel(&self);
 }
 
-struct Begun<T, R> {
+struct TypedCall<T, R> {
     op: Op<T>,
     convert: fn(T) -> Result<R>,
 }
 
-impl<T: Send + 'static, R: 'static> Call for Begun<T, R> {
+impl<T: Send + 'static, R: 'static> Call for TypedCall<T, R> {
     fn is_ready(&self) -> bool {
         self.op.is_ready()
     }
 
-    fn is_ready_within(&self, patience: Duration) -> Result<bool> {
-        self.op.is_ready_within(patience)
+    fn is_ready_within(&self, timeout: Duration) -> Result<bool> {
+        self.op.is_ready_within(timeout)
     }
 
-    fn settle(&self) -> Result<()> {
-        // First, because a callback may ask for what is there, and may not wait.
+    fn wait(&self) -> Result<()> {
+        // Check before waiting: a callback may take a ready result, but must not block.
         while !self.op.is_ready() {
             self.op.is_ready_within(FOREVER)?;
         }
         self.op.error().map_or(Ok(()), Err)
     }
 
-    fn give(&self, place: &mut dyn Any) -> Result<()> {
-        let Some(place) = place.downcast_mut::<Option<R>>() else {
-            let why = "the future has another kind of result; use the matching distkv_future_get function";
-            return Err(Error::new(Kind::InvalidArgument, why));
+    fn take_into(&self, out: &mut dyn Any) -> Result<()> {
+        let Some(out) = out.downcast_mut::<Option<R>>() else {
+            let message = "the future has another kind of result; use the matching distkv_future_get function";
+            return Err(Error::new(Kind::InvalidArgument, message));
         };
-        self.settle()?;
+        self.wait()?;
         let result =
             self.op.take().ok_or_else(|| Error::internal("the future's result is missing"))?;
-        *place = Some((self.convert)(result?)?);
+        *out = Some((self.convert)(result?)?);
         Ok(())
     }
 
-    fn call_back(&self, callback: Box<dyn FnOnce() + Send>) {
+    fn on_ready(&self, callback: Box<dyn FnOnce() + Send>) {
         self.op.on_ready_apart(callback);
     }
 

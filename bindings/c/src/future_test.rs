@@ -8,7 +8,7 @@ use super::*;
 use crate::error::{DISTKV_CANCELLED, DISTKV_CLOSED, DISTKV_INTERNAL, DISTKV_INVALID_ARGUMENT};
 use crate::outcome::{code, ok, outcome};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn node_and_client() -> (Node, Client) {
     let node = Node::start(NodeConfig::default()).wait().unwrap();
@@ -17,14 +17,14 @@ fn node_and_client() -> (Node, Client) {
 }
 
 #[test]
-fn a_panic_in_the_core_is_an_error_and_the_process_goes_on() {
+fn panic_in_the_core_becomes_an_error() {
     let (_node, client) = node_and_client();
-    let defect = |client: &Client| {
+    let panicking_update = |client: &Client| {
         let key = Bytes::from_static(b"key");
         client.update(key, |_| panic!("on purpose"), CallOptions::default())
     };
-    // On a thread of the library, and on the caller's own.
-    let future = distkv_future::begin(|| Ok(defect(&client)), Ok);
+    // Panics on a library thread, then on the calling thread.
+    let future = distkv_future::begin(|| Ok(panicking_update(&client)), Ok);
     for _ in 0..2 {
         assert_eq!(code(distkv_future_error(future)), DISTKV_INTERNAL);
     }
@@ -45,39 +45,39 @@ fn a_panic_in_the_core_is_an_error_and_the_process_goes_on() {
     distkv_future_free(future);
 }
 
-extern "C" fn count(user_data: *mut c_void) {
-    // SAFETY: it is the sender that the test keeps until it has heard from it.
-    let say = unsafe { &*user_data.cast::<Sender<()>>() };
-    say.send(()).unwrap();
+extern "C" fn notify(user_data: *mut c_void) {
+    // SAFETY: points to a sender that the test keeps alive until it has received the message.
+    let sender = unsafe { &*user_data.cast::<Sender<()>>() };
+    sender.send(()).unwrap();
 }
 
 #[test]
-fn a_callback_runs_once_whatever_ends_the_call() {
+fn callback_runs_once_however_the_call_ends() {
     let (node, _client) = node_and_client();
-    let (say, heard) = mpsc::channel::<()>();
-    let user_data = (&raw const say).cast_mut().cast();
+    let (sender, receiver) = mpsc::channel::<()>();
+    let user_data = (&raw const sender).cast_mut().cast();
     // Calls that do not end by themselves.
     let [cancelled, freed, closed] =
         std::array::from_fn(|_| distkv_future::begin(|| Ok(node.departed()), Ok));
     for future in [cancelled, freed, closed] {
-        ok(distkv_future_on_ready(future, Some(count), user_data));
-        let second = distkv_future_on_ready(future, Some(count), user_data);
+        ok(distkv_future_on_ready(future, Some(notify), user_data));
+        let second = distkv_future_on_ready(future, Some(notify), user_data);
         assert_eq!(code(second), DISTKV_INVALID_ARGUMENT);
         let mut ready = true;
         ok(distkv_future_wait(future, 1, &raw mut ready));
         assert!(!ready && !distkv_future_is_ready(future));
     }
     distkv_future_cancel(cancelled);
-    heard.recv_timeout(PATIENCE).unwrap();
+    receiver.recv_timeout(TIMEOUT).unwrap();
     assert_eq!(code(distkv_future_error(cancelled)), DISTKV_CANCELLED);
     distkv_future_free(cancelled);
     distkv_future_free(freed);
-    assert!(heard.try_recv().is_err(), "freeing ends no call");
+    assert!(receiver.try_recv().is_err(), "freeing a future must not cancel its call");
     node.close().unwrap();
     for _ in [freed, closed] {
-        heard.recv_timeout(PATIENCE).unwrap();
+        receiver.recv_timeout(TIMEOUT).unwrap();
     }
     assert_eq!(code(distkv_future_error(closed)), DISTKV_CLOSED);
     distkv_future_free(closed);
-    assert!(heard.try_recv().is_err());
+    assert!(receiver.try_recv().is_err());
 }

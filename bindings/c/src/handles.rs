@@ -3,7 +3,7 @@
 //! These functions take raw pointers but are not marked `unsafe`: they are called by exports on behalf of C, and
 //! Rust cannot prove their precondition (a pointer is null, or was created here and not yet freed). The header
 //! documents that precondition for C callers.
-#![allow(unsafe_code, reason = "the place where handles are followed")]
+#![allow(unsafe_code, reason = "dereferences handles")]
 
 use std::ffi::c_void;
 use std::ptr::NonNull;
@@ -11,85 +11,86 @@ use std::ptr::NonNull;
 use kvcore::api::{Error, Kind, Result, may_wait};
 use parking_lot::{Mutex, RwLock};
 
-use crate::guard::Process;
+use crate::process::Process;
+use crate::unwind;
 
-/// Gives a value out as a handle, until [`take_back`] gets it back.
-pub(crate) fn give<T>(value: T) -> *mut T {
+/// Boxes a value as a handle. [`from_raw`] reclaims it.
+pub(crate) fn into_raw<T>(value: T) -> *mut T {
     Box::into_raw(Box::new(value))
 }
 
-/// Takes a handle back, to end it. Null is nothing.
-pub(crate) fn take_back<T>(handle: *mut T) -> Option<Box<T>> {
-    // SAFETY: not null here, so by contract it came from `give` and comes back for the only time.
+/// Reclaims ownership of a handle. Null is `None`.
+pub(crate) fn from_raw<T>(handle: *mut T) -> Option<Box<T>> {
+    // SAFETY: not null, so by contract it came from `into_raw` and is reclaimed only once.
     NonNull::new(handle).map(|handle| unsafe { Box::from_raw(handle.as_ptr()) })
 }
 
-/// Looks at what is behind an optional handle.
-pub(crate) fn look_if_any<T, R>(handle: *const T, look: impl FnOnce(Option<&T>) -> R) -> R {
-    // SAFETY: null, or by contract it came from `give`, is not freed during the call, and is not
-    // changed by another thread (what is used by several threads has only atomics and locks inside).
-    look(unsafe { handle.as_ref() })
+/// Borrows the target of a nullable handle.
+pub(crate) fn with_optional<T, R>(handle: *const T, f: impl FnOnce(Option<&T>) -> R) -> R {
+    // SAFETY: null, or by contract it came from `into_raw`, is not freed during the call, and is not mutated by
+    // another thread (shared handles change only through atomics and locks).
+    f(unsafe { handle.as_ref() })
 }
 
-/// Looks at what is behind a handle.
-///
-/// # Errors
-/// `InvalidArgument` naming a null handle; what `look` answers.
-pub(crate) fn look<T, R>(
+/// Runs an accessor export. Returns `default` if the handle is null or `get` panics.
+pub(crate) fn read<T, R: Copy>(handle: *const T, default: R, get: impl FnOnce(&T) -> R) -> R {
+    unwind::catch_or(default, || with_optional(handle, |value| value.map_or(default, get)))
+}
+
+/// Runs a destructor export. Does nothing if the handle is null.
+pub(crate) fn free<T>(handle: *mut T, destroy: impl FnOnce(Box<T>)) {
+    unwind::catch_or((), || from_raw(handle).map_or((), destroy));
+}
+
+/// Borrows the target of a handle. Returns `InvalidArgument` if it is null.
+pub(crate) fn with_ref<T, R>(
     handle: *const T,
     name: &'static str,
-    look: impl FnOnce(&T) -> Result<R>,
+    f: impl FnOnce(&T) -> Result<R>,
 ) -> Result<R> {
-    look_if_any(handle, |value| value.ok_or_else(|| null(name)).and_then(look))
+    with_optional(handle, |value| value.ok_or_else(|| null_argument(name)).and_then(f))
 }
 
-/// Changes what is behind a handle that only one thread uses at a time.
-///
-/// # Errors
-/// As [`look`].
-pub(crate) fn change<T, R>(
+/// Like [`with_ref`], but borrows mutably. Only for handles that one thread uses at a time.
+pub(crate) fn with_mut<T, R>(
     handle: *mut T,
     name: &'static str,
-    change: impl FnOnce(&mut T) -> Result<R>,
+    f: impl FnOnce(&mut T) -> Result<R>,
 ) -> Result<R> {
-    // SAFETY: as in `look_if_any`, and by contract no other thread uses it at the same time.
-    unsafe { handle.as_mut() }.ok_or_else(|| null(name)).and_then(change)
+    // SAFETY: as in `with_optional`, and by contract no other thread uses it at the same time.
+    unsafe { handle.as_mut() }.ok_or_else(|| null_argument(name)).and_then(f)
 }
 
-/// A null pointer where there must be something.
-pub(crate) fn null(name: &'static str) -> Error {
+/// The error for a required argument that is null.
+pub(crate) fn null_argument(name: &'static str) -> Error {
     Error::new(Kind::InvalidArgument, "argument is null").with("argument", name)
 }
 
-/// The place for a result: a variable of the caller's.
+/// An output argument.
 pub(crate) struct Out<T>(Option<NonNull<T>>);
 
 impl<T> Out<T> {
-    /// A place that must be there. It holds `empty` until there is a result, so that after an error
-    /// the caller never reads what was there before.
-    ///
-    /// # Errors
-    /// `InvalidArgument` naming a null one.
-    pub(crate) fn required(place: *mut T, name: &'static str, empty: T) -> Result<Out<T>> {
-        if place.is_null() {
-            return Err(null(name));
+    /// Initializes the output to `empty`, so that the caller never reads a stale value after an error. Returns
+    /// `InvalidArgument` if the pointer is null.
+    pub(crate) fn required(pointer: *mut T, name: &'static str, empty: T) -> Result<Out<T>> {
+        if pointer.is_null() {
+            return Err(null_argument(name));
         }
-        Ok(Out::optional(place, empty))
+        Ok(Out::optional(pointer, empty))
     }
 
-    /// A place for something the caller may not want to know.
-    pub(crate) fn optional(place: *mut T, empty: T) -> Out<T> {
-        let mut out = Out(NonNull::new(place));
+    /// Like `required`, but a null pointer discards the result.
+    pub(crate) fn optional(pointer: *mut T, empty: T) -> Out<T> {
+        let mut out = Out(NonNull::new(pointer));
         out.write(empty);
         out
     }
 
-    /// Puts the result there.
     pub(crate) fn set(mut self, value: T) {
         self.write(value);
     }
 
-    /// Like `set`, for a result that the caller would have to free. It is not made if the place is null.
+    /// Like `set`, for a result that the caller must free. It is not created if the pointer is null.
     pub(crate) fn set_with(self, make: impl FnOnce() -> T) {
         if self.0.is_some() {
             self.set(make());
@@ -97,19 +98,19 @@ impl<T> Out<T> {
     }
 
     fn write(&mut self, value: T) {
-        if let Some(place) = self.0 {
-            // SAFETY: by contract a variable of this type, which the caller leaves alone during the
-            // call. What was there is overwritten, not dropped: it need not be anything.
-            unsafe { place.write(value) };
+        if let Some(pointer) = self.0 {
+            // SAFETY: by contract it points to a `T` that the caller does not access during the call. The old value
+            // may be uninitialized, so it is not dropped.
+            unsafe { pointer.write(value) };
         }
     }
 }
 
-/// What the caller wants to be called back with. It is handed through, and never followed.
+/// A callback's context pointer. The library never dereferences it.
 pub(crate) struct UserData(*mut c_void);
 
-// SAFETY: the library does nothing with the pointer. That what it points to may be used by the thread that calls
-// back is for the caller to see to, and the header says which thread that is.
+// SAFETY: the library only passes the pointer on. The caller must make its target usable from the callback's thread,
+// which the header documents.
 unsafe impl Send for UserData {}
 
 impl UserData {
@@ -122,78 +123,72 @@ impl UserData {
     }
 }
 
-/// Something that can be closed before it is freed, and belongs to one process.
+/// A resource that belongs to one process, and can be closed before it is freed.
 pub(crate) struct Slot<T> {
-    made_in: Process,
-    what: &'static str,
-    open: RwLock<Option<T>>,
+    process: Process,
+    name: &'static str,
+    resource: RwLock<Option<T>>,
     closing: Mutex<()>,
 }
 
 impl<T: Clone> Slot<T> {
-    /// A slot with something open in it; `what` is its name in messages.
-    ///
-    /// # Errors
-    /// `Internal` if forks cannot be noticed.
-    pub(crate) fn new(what: &'static str, value: T) -> Result<Slot<T>> {
+    /// Creates an open slot; `name` appears in errors. Returns `Internal` if the fork handler cannot be registered.
+    pub(crate) fn new(name: &'static str, value: T) -> Result<Slot<T>> {
         Ok(Slot {
-            made_in: Process::current()?,
-            what,
-            open: RwLock::new(Some(value)),
+            process: Process::current()?,
+            name,
+            resource: RwLock::new(Some(value)),
             closing: Mutex::new(()),
         })
     }
 
-    /// What is in it. The caller has it for its own, so that another thread may close meanwhile.
+    /// Returns a clone of the resource, so that another thread may close the slot concurrently.
     ///
     /// # Errors
-    /// `Closed`; `Forked` in a child of the process that made it.
+    /// `Closed`; `Forked` in a forked child.
     pub(crate) fn get(&self) -> Result<T> {
         self.check_process()?;
-        self.open.read().clone().ok_or_else(|| {
-            Error::new(Kind::Closed, "the handle was closed").with("handle", self.what)
+        self.resource.read().clone().ok_or_else(|| {
+            Error::new(Kind::Closed, "the handle was closed").with("handle", self.name)
         })
     }
 
-    /// Empties it and closes what was in it. A second close waits for a first one under way, and is no
-    /// error; but for a callback, which the first one may be waiting for.
+    /// Empties the slot and closes the resource. A concurrent close waits for the first and succeeds. A callback must
+    /// not wait, because the first close may be waiting for the callback.
     ///
     /// # Errors
-    /// `Forked`; what `close` answers; `WouldDeadlock` in a callback while somebody else closes it. After
-    /// `WouldDeadlock` it is as it was.
+    /// `Forked`; the error of `close`; `WouldDeadlock` in a callback during a concurrent close. `WouldDeadlock`
+    /// leaves the slot unchanged.
     pub(crate) fn close(&self, close: impl FnOnce(T) -> Result<()>) -> Result<()> {
         self.check_process()?;
-        let _turn = match may_wait() {
+        let _closing = match may_wait() {
             Ok(()) => self.closing.lock(),
             Err(would_deadlock) => self.closing.try_lock().ok_or(would_deadlock)?,
         };
-        // By a statement of its own: nobody is to wait for the lock while `close` takes its time.
-        let taken = self.open.write().take();
+        // A separate statement, so that the lock is released before `close`, which may be slow.
+        let taken = self.resource.write().take();
         let Some(taken) = taken else { return Ok(()) };
         let closed = close(taken.clone());
         if closed.as_ref().is_err_and(|error| error.kind() == Kind::WouldDeadlock) {
-            // Nothing was closed, and so nobody is to find it closed.
-            *self.open.write() = Some(taken);
+            // The resource is still open.
+            *self.resource.write() = Some(taken);
         }
         closed
     }
 
-    /// The same for what may be closed inside a callback: there it is left to whoever is at it already.
-    ///
-    /// # Errors
-    /// `Forked`; what `close` answers.
-    pub(crate) fn close_anywhere(&self, close: impl FnOnce(T) -> Result<()>) -> Result<()> {
+    /// Like `close`, but in a callback it succeeds without waiting for a concurrent close.
+    pub(crate) fn close_callback_safe(&self, close: impl FnOnce(T) -> Result<()>) -> Result<()> {
         match self.close(close) {
             Err(error) if error.kind() == Kind::WouldDeadlock => Ok(()),
             closed => closed,
         }
     }
 
-    /// Ends it: closes what is still open, or leaks all of it in a child of the process that made it,
-    /// where nothing behind it has threads any more and any lock may be held for ever.
-    pub(crate) fn end(self, close: impl FnOnce(T) -> Result<()>) {
-        if self.made_in.is_current() {
-            // Whoever cares how closing went has closed before.
+    /// Closes the resource if it is open. A forked child leaks it instead: its threads are gone, and its locks may be
+    /// held forever.
+    pub(crate) fn destroy(self, close: impl FnOnce(T) -> Result<()>) {
+        if self.process.is_current() {
+            // Callers that need the result close explicitly.
             drop(self.close(close));
         } else {
             std::mem::forget(self);
@@ -201,15 +196,15 @@ impl<T: Clone> Slot<T> {
     }
 
     fn check_process(&self) -> Result<()> {
-        // Before any lock: in a child nobody may be left to open it again.
-        if self.made_in.is_current() {
+        // Must precede locking: in a forked child, a lock's holder may no longer exist.
+        if self.process.is_current() {
             return Ok(());
         }
         Err(Error::new(
             Kind::Forked,
             "the handle was made before a fork; open a new one in the child",
         )
-        .with("handle", self.what))
+        .with("handle", self.name))
     }
 }
 

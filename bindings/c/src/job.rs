@@ -14,9 +14,9 @@ use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::{self, distkv_future};
 use crate::handles::{Out, Slot};
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options};
 use crate::transaction::{self, distkv_transaction};
-use crate::{bytes, guard, handles, lease};
+use crate::{bytes, guard, handles, lease, unwind};
 
 /// A claimed job of a queue. By default the library renews the claim in the background. Freeing a job that was not
 /// acknowledged retries it. May be used from any number of threads at once.
@@ -40,23 +40,8 @@ impl distkv_job {
     }
 
     fn get(job: *const distkv_job) -> Result<Job> {
-        handles::look(job, "job", |job| job.job.get())
+        handles::with_ref(job, "job", |job| job.job.get())
     }
-}
-
-fn output(
-    job: *mut *mut distkv_job,
-    claim: &dyn Fn() -> Result<Option<distkv_job>>,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(job, "job", ptr::null_mut())?;
-        out.set(claim()?.map_or(ptr::null_mut(), handles::give));
-        Ok(())
-    })
-}
-
-fn field<T: Copy>(job: *const distkv_job, none: T, read: fn(&distkv_job) -> T) -> T {
-    guard::answer(none, || handles::look_if_any(job, |job| job.map_or(none, read)))
 }
 
 /// Claim or worker: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
@@ -68,10 +53,9 @@ pub extern "C" fn distkv_options_set_max_attempts(
     options: *mut distkv_options,
     attempts: u32,
 ) -> *mut distkv_error {
-    set(options, |options| {
+    assign(options, |options| {
         options.claim.max_attempts = attempts;
         options.worker.max_attempts = attempts;
-        Ok(())
     })
 }
 
@@ -94,7 +78,7 @@ pub extern "C" fn distkv_client_claim(
     options: *const distkv_options,
     job: *mut *mut distkv_job,
 ) -> *mut distkv_error {
-    output(job, &|| {
+    guard::nullable_output(job, "job", &|| {
         let start = || claim(client, queue, ttl_ms, wait_ms, options, Some(thread_id()));
         distkv_job::if_claimed(guard::wait(start)?)
     })
@@ -134,7 +118,7 @@ fn claim(
     consumer: Option<u64>,
 ) -> Result<Op<Option<Job>>> {
     let client = distkv_client::get(client)?;
-    let mut options = handles::look_if_any(given, |given| {
+    let mut options = handles::with_optional(given, |given| {
         given.map_or_else(ClaimOptions::default, |given| given.claim)
     });
     options.ttl = Duration::from_millis(ttl_ms);
@@ -154,35 +138,35 @@ pub extern "C" fn distkv_future_get_job(
     future: *const distkv_future,
     job: *mut *mut distkv_job,
 ) -> *mut distkv_error {
-    output(job, &|| distkv_future::take(future))
+    guard::nullable_output(job, "job", &|| distkv_future::take(future))
 }
 
 /// Returns the id of a job, which is the same in every attempt. Borrowed, not NUL-terminated, and valid until
 /// distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_id(job: *const distkv_job) -> distkv_slice {
-    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.id))
+    handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.id))
 }
 
 /// Returns the name of a job's queue. Borrowed, not NUL-terminated, and valid until distkv_job_free. Empty if `job` is
 /// NULL. Thread-safe. Since API version 13.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_queue(job: *const distkv_job) -> distkv_slice {
-    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.queue))
+    handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.queue))
 }
 
 /// Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
 /// API version 11.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_value(job: *const distkv_job) -> distkv_slice {
-    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.value))
+    handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.value))
 }
 
 /// Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe. Since API
 /// version 11.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_attempts(job: *const distkv_job) -> u32 {
-    field(job, 0, |job| job.attempts)
+    handles::read(job, 0, |job| job.attempts)
 }
 
 /// Deletes a job, because it is done. The handle must still be freed. Since API version 11.
@@ -283,7 +267,7 @@ pub extern "C" fn distkv_job_renew_async(job: *const distkv_job) -> *mut distkv_
 /// forked child. Never blocks. Thread-safe. Since API version 11.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_is_lost(job: *const distkv_job) -> bool {
-    guard::answer(true, || distkv_job::get(job).map_or(true, |job| job.is_lost()))
+    unwind::catch_or(true, || distkv_job::get(job).map_or(true, |job| job.is_lost()))
 }
 
 /// Blocks until distkv_job_is_lost is true. Since API version 11.
@@ -314,11 +298,7 @@ pub extern "C" fn distkv_job_wait_lost_async(job: *const distkv_job) -> *mut dis
 /// be using the handle. Since API version 11.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_free(job: *mut distkv_job) {
-    guard::answer((), || {
-        if let Some(handle) = handles::take_back(job) {
-            handle.job.end(|_| Ok(()));
-        }
-    });
+    handles::free(job, |handle| handle.job.destroy(|_| Ok(())));
 }
 
 /// Adds a job to a queue when the transaction commits. The arguments are as for distkv_client_enqueue. Does not
@@ -339,7 +319,7 @@ pub extern "C" fn distkv_transaction_enqueue(
         let queue = bytes::copy(queue, "queue", KEY_BYTES)?;
         let value = bytes::copy(value, "value", VALUE_BYTES)?;
         let id = attempt.enqueue(queue, value, Duration::from_millis(delay_ms))?;
-        out.set_with(|| handles::give(distkv_bytes::new(id.into())));
+        out.set_with(|| handles::into_raw(distkv_bytes::new(id.into())));
         Ok(())
     })
 }

@@ -1,21 +1,20 @@
 //! `distkv_lease`: exports to create and revoke leases, and to attach keys to them.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
-use std::ptr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kvcore::api::{Expiry, Lease, LeaseId, Op, Result, may_wait};
+use kvcore::api::{Expiry, Lease, LeaseId, Op, Result};
 
 use crate::bytes::distkv_slice;
 use crate::client::distkv_client;
 use crate::error::distkv_error;
-use crate::future::{self, distkv_future};
-use crate::handles::{Out, Slot};
+use crate::future::distkv_future;
+use crate::handles::Slot;
 use crate::many::{self, distkv_batch};
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options};
 use crate::transaction::distkv_transaction;
-use crate::{guard, handles, ttl};
+use crate::{guard, handles, ttl, unwind};
 
 /// A lease. The library renews it in the background until it is revoked or freed, or its client is closed. The keys
 /// attached to it are deleted when it ends. May be used from any number of threads at once.
@@ -35,7 +34,7 @@ impl distkv_lease {
     }
 
     fn get(lease: *const distkv_lease) -> Result<Lease> {
-        handles::look(lease, "lease", |lease| lease.lease.get())
+        handles::with_ref(lease, "lease", |lease| lease.lease.get())
     }
 }
 
@@ -52,11 +51,9 @@ pub extern "C" fn distkv_client_lease(
     options: *const distkv_options,
     lease: *mut *mut distkv_lease,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(lease, "lease", ptr::null_mut())?;
+    guard::output(lease, "lease", &|| {
         let created = guard::wait(|| create(client, ttl_ms, options))?;
-        out.set(handles::give(distkv_lease::new(created)?));
-        Ok(())
+        distkv_lease::new(created)
     })
 }
 
@@ -91,25 +88,21 @@ pub extern "C" fn distkv_future_get_lease(
     future: *const distkv_future,
     lease: *mut *mut distkv_lease,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(lease, "lease", ptr::null_mut())?;
-        out.set(handles::give(distkv_future::take::<distkv_lease>(future)?));
-        Ok(())
-    })
+    guard::output(lease, "lease", &|| distkv_future::take(future))
 }
 
 /// Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe. Since API
 /// version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_id(lease: *const distkv_lease) -> u64 {
-    guard::answer(0, || handles::look_if_any(lease, |lease| lease.map_or(0, |lease| lease.id)))
+    handles::read(lease, 0, |lease| lease.id)
 }
 
 /// Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe. Since API
 /// version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_ttl_ms(lease: *const distkv_lease) -> u64 {
-    guard::answer(0, || handles::look_if_any(lease, |lease| lease.map_or(0, |lease| lease.ttl_ms)))
+    handles::read(lease, 0, |lease| lease.ttl_ms)
 }
 
 /// Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
@@ -122,10 +115,7 @@ pub extern "C" fn distkv_options_set_lease(
     options: *mut distkv_options,
     lease_id: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.lease = Some(LeaseId(lease_id));
-        Ok(())
-    })
+    assign(options, |options| options.lease = Some(LeaseId(lease_id)))
 }
 
 /// Like distkv_batch_put, and attaches the key to a lease. Only distkv_client_commit accepts such a batch; it
@@ -161,7 +151,7 @@ pub extern "C" fn distkv_transaction_put_lease(
 /// Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_is_lost(lease: *const distkv_lease) -> bool {
-    guard::answer(true, || distkv_lease::get(lease).map_or(true, |lease| lease.is_lost()))
+    unwind::catch_or(true, || distkv_lease::get(lease).map_or(true, |lease| lease.is_lost()))
 }
 
 /// Blocks until distkv_lease_is_lost is true. Since API version 5.
@@ -178,26 +168,13 @@ pub extern "C" fn distkv_lease_wait_lost(
     wait_lost(&|| Ok(distkv_lease::get(lease)?.lost()), timeout_ms, lost)
 }
 
-/// Waits for the loss of a lease or lock.
+/// Waits for the loss of a lease, lock or claim.
 pub(crate) fn wait_lost(
     start: &dyn Fn() -> Result<Op<()>>,
     timeout_ms: u32,
     lost: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(lost, false);
-        may_wait()?;
-        let op = start()?;
-        let outcome = match future::limit(timeout_ms) {
-            Some(limit) => op.wait_for(limit).or_else(|| {
-                op.cancel();
-                None
-            }),
-            None => Some(op.wait()),
-        };
-        out.set(outcome.transpose()?.is_some());
-        Ok(())
-    })
+    guard::scalar_output(lost, || guard::wait_for(start, timeout_ms))
 }
 
 /// Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
@@ -244,7 +221,7 @@ pub extern "C" fn distkv_lease_revoke_async(lease: *const distkv_lease) -> *mut 
 }
 
 fn revoke(lease: *const distkv_lease) -> Result<Op<()>> {
-    handles::look(lease, "lease", |lease| {
+    handles::with_ref(lease, "lease", |lease| {
         let op = lease.lease.get()?.revoke();
         lease.revoked.store(true, Ordering::Relaxed);
         Ok(op)
@@ -292,11 +269,9 @@ fn revoke_by_id(
 /// using the handle. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_free(lease: *mut distkv_lease) {
-    guard::answer((), || {
-        if let Some(handle) = handles::take_back(lease) {
-            let revoked = handle.revoked.into_inner();
-            // In a callback `wait` fails at once, and the operation continues.
-            handle.lease.end(|lease| if revoked { Ok(()) } else { lease.revoke().wait() });
-        }
+    handles::free(lease, |handle| {
+        let revoked = handle.revoked.into_inner();
+        // In a callback `wait` fails at once, and the operation continues.
+        handle.lease.destroy(|lease| if revoked { Ok(()) } else { lease.revoke().wait() });
     });
 }

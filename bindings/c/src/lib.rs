@@ -1,6 +1,6 @@
 //! The C ABI: `libdistkv.so`, `libdistkv.a` and, generated from here, `include/distkv.h`.
 //!
-//! Every export runs inside [`guard`], which converts panics to errors. It converts raw pointers with
+//! Every export runs inside [`guard`] or [`unwind`], which convert panics to errors. It converts raw pointers with
 //! [`handles`] and [`bytes`], calls `kvcore::api`, writes the result to an output argument, and returns null on
 //! success. Exports contain no logic: the core defines each operation once for all languages.
 //!
@@ -9,15 +9,14 @@
 //! lock that a thread of the parent may hold, and a call in flight while another thread closes keeps its target
 //! alive until it ends.
 //!
-//! Raw pointers are dereferenced in `guard`, `handles` and `bytes`, nowhere else; the other files only pass them
-//! there. They are allowed `unsafe_code` for the attribute `no_mangle`, which Rust counts as unsafe;
-//! `tests/fence.rs` checks that this is all they use it for.
+//! Unsafe code is confined to `process`, `handles` and `bytes`. The other files allow `unsafe_code` only for the
+//! `no_mangle` attribute; `tests/unsafe_code.rs` checks this.
 //!
 //! `calls` is generated from `bindings/api.rs`.
 //!
 //! The doc comments of the exports become the header, so write them for C programmers. `macros.h` is copied into
 //! the header and holds what cannot be generated from Rust.
-#![allow(non_camel_case_types, reason = "types that C sees have the names C knows them by")]
+#![allow(non_camel_case_types, reason = "exported types use their C names")]
 
 mod guard;
 mod handles;
@@ -25,8 +24,10 @@ mod handles;
 #[path = "outcome_test.rs"]
 #[allow(unsafe_code)]
 mod outcome;
+mod process;
+mod unwind;
 
-// In the order in which the header is to be read; the blank lines keep it.
+// This order determines the header's. The blank lines stop rustfmt from sorting it.
 pub mod version;
 
 pub mod error;

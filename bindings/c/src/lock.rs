@@ -12,10 +12,10 @@ use crate::bytes::distkv_slice;
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::{self, distkv_future};
-use crate::handles::{Out, Slot};
+use crate::handles::Slot;
 use crate::options::{distkv_options, set};
 use crate::transaction::{self, distkv_transaction};
-use crate::{bytes, guard, handles, lease};
+use crate::{bytes, guard, handles, lease, unwind};
 
 /// An acquired lock, or the leadership of an election. By default the library renews it in the background. Freeing it
 /// releases it. May be used from any number of threads at once.
@@ -58,20 +58,8 @@ impl distkv_lock {
     }
 
     fn get(lock: *const distkv_lock) -> Result<Lock> {
-        handles::look(lock, "lock", |lock| lock.lock.get())
+        handles::with_ref(lock, "lock", |lock| lock.lock.get())
     }
-}
-
-/// Runs an export whose output is a lock.
-pub(crate) fn output(
-    lock: *mut *mut distkv_lock,
-    acquire: &dyn Fn() -> Result<Option<distkv_lock>>,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(lock, "lock", ptr::null_mut())?;
-        out.set(acquire()?.map_or(ptr::null_mut(), handles::give));
-        Ok(())
-    })
 }
 
 /// Acquires a lock, and blocks while another holder has it. Locks are not reentrant. Since API version 5.
@@ -90,9 +78,7 @@ pub extern "C" fn distkv_client_lock(
     wait_ms: u32,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| {
-        distkv_lock::new(guard::wait(|| acquire(client, name, ttl_ms, wait_ms, ptr::null()))?)
-    })
+    distkv_client_lock_with(client, name, ttl_ms, wait_ms, ptr::null(), lock)
 }
 
 /// Asynchronous form of distkv_client_lock, with the same arguments. Cancel the future to stop waiting; freeing it
@@ -106,7 +92,7 @@ pub extern "C" fn distkv_client_lock_async(
     ttl_ms: u64,
     wait_ms: u32,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| acquire(client, name, ttl_ms, wait_ms, ptr::null()), distkv_lock::new)
+    distkv_client_lock_with_async(client, name, ttl_ms, wait_ms, ptr::null())
 }
 
 /// Like distkv_client_lock, with options. Since API version 10.
@@ -122,7 +108,7 @@ pub extern "C" fn distkv_client_lock_with(
     options: *const distkv_options,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| {
+    guard::nullable_output(lock, "lock", &|| {
         distkv_lock::new(guard::wait(|| acquire(client, name, ttl_ms, wait_ms, options))?)
     })
 }
@@ -166,9 +152,7 @@ pub extern "C" fn distkv_client_try_lock(
     ttl_ms: u64,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| {
-        distkv_lock::if_acquired(guard::wait(|| try_acquire(client, name, ttl_ms, ptr::null()))?)
-    })
+    distkv_client_try_lock_with(client, name, ttl_ms, ptr::null(), lock)
 }
 
 /// Asynchronous form of distkv_client_try_lock, with the same arguments. Since API version 5.
@@ -180,10 +164,7 @@ pub extern "C" fn distkv_client_try_lock_async(
     name: distkv_slice,
     ttl_ms: u64,
 ) -> *mut distkv_future {
-    distkv_future::begin(
-        || try_acquire(client, name, ttl_ms, ptr::null()),
-        distkv_lock::if_acquired,
-    )
+    distkv_client_try_lock_with_async(client, name, ttl_ms, ptr::null())
 }
 
 /// Like distkv_client_try_lock, with options. Since API version 10.
@@ -198,7 +179,7 @@ pub extern "C" fn distkv_client_try_lock_with(
     options: *const distkv_options,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| {
+    guard::nullable_output(lock, "lock", &|| {
         distkv_lock::if_acquired(guard::wait(|| try_acquire(client, name, ttl_ms, options))?)
     })
 }
@@ -224,11 +205,8 @@ fn try_acquire(
 ) -> Result<Op<Option<Lock>>> {
     let client = distkv_client::get(client)?;
     let options = distkv_options::for_lock(options);
-    Ok(client.try_lock_with(
-        bytes::copy(name, "name", KEY_BYTES)?,
-        Duration::from_millis(ttl_ms),
-        options,
-    ))
+    let name = bytes::copy(name, "name", KEY_BYTES)?;
+    Ok(client.try_lock_with(name, Duration::from_millis(ttl_ms), options))
 }
 
 /// Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
@@ -244,7 +222,7 @@ pub extern "C" fn distkv_future_get_lock(
     future: *const distkv_future,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| distkv_future::take(future))
+    guard::nullable_output(lock, "lock", &|| distkv_future::take(future))
 }
 
 /// Returns the fencing token of a lock, which is higher for each later holder. 0 if `lock` is NULL. Thread-safe.
@@ -258,14 +236,10 @@ pub extern "C" fn distkv_lock_token(lock: *const distkv_lock) -> u64 {
 /// is empty and every write with it fails. Thread-safe. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_fence(lock: *const distkv_lock) -> distkv_fence {
-    let none = distkv_fence { key: distkv_slice::nothing(), token: 0 };
-    guard::answer(none, || {
-        handles::look_if_any(lock, |lock| {
-            lock.map_or(none, |lock| distkv_fence {
-                key: distkv_slice::lent(&lock.fence.key),
-                token: lock.fence.token,
-            })
-        })
+    let none = distkv_fence { key: distkv_slice::empty(), token: 0 };
+    handles::read(lock, none, |lock| distkv_fence {
+        key: distkv_slice::borrowed(&lock.fence.key),
+        token: lock.fence.token,
     })
 }
 
@@ -282,7 +256,7 @@ pub extern "C" fn distkv_options_set_fence(
 ) -> *mut distkv_error {
     set(options, |options| {
         let copied = options.fence.insert(fence.copy());
-        copied.as_ref().map(|_| ()).map_err(|error| error.again())
+        copied.as_ref().map(|_| ()).map_err(|error| error.duplicate())
     })
 }
 
@@ -305,7 +279,7 @@ pub extern "C" fn distkv_transaction_fence(
 /// version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_is_lost(lock: *const distkv_lock) -> bool {
-    guard::answer(true, || distkv_lock::get(lock).map_or(true, |lock| lock.is_lost()))
+    unwind::catch_or(true, || distkv_lock::get(lock).map_or(true, |lock| lock.is_lost()))
 }
 
 /// Blocks until distkv_lock_is_lost is true. Since API version 5.
@@ -357,11 +331,7 @@ pub extern "C" fn distkv_lock_release(
     lock: *const distkv_lock,
     held: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(held, false);
-        out.set(guard::wait(|| release(lock))?);
-        Ok(())
-    })
+    guard::scalar_output(held, || guard::wait(|| release(lock)))
 }
 
 /// Asynchronous form of distkv_lock_release. The lock may be freed before the future completes. Since API version 5.
@@ -373,7 +343,7 @@ pub extern "C" fn distkv_lock_release_async(lock: *const distkv_lock) -> *mut di
 }
 
 fn release(lock: *const distkv_lock) -> Result<Op<bool>> {
-    handles::look(lock, "lock", |lock| {
+    handles::with_ref(lock, "lock", |lock| {
         let op = lock.lock.get()?.release();
         lock.released.store(true, Ordering::Relaxed);
         Ok(op)
@@ -386,11 +356,9 @@ fn release(lock: *const distkv_lock) -> Result<Op<bool>> {
 /// using the handle. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_free(lock: *mut distkv_lock) {
-    guard::answer((), || {
-        if let Some(handle) = handles::take_back(lock) {
-            let released = handle.released.into_inner();
-            // In a callback `wait` fails at once, and the operation continues.
-            handle.lock.end(|lock| if released { Ok(()) } else { lock.release().wait().map(drop) });
-        }
+    handles::free(lock, |handle| {
+        let released = handle.released.into_inner();
+        // In a callback `wait` fails at once, and the operation continues.
+        handle.lock.destroy(|lock| if released { Ok(()) } else { lock.release().wait().map(drop) });
     });
 }

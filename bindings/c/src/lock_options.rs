@@ -5,15 +5,13 @@ use std::ffi::c_char;
 
 use kvcore::api::{LeaseOptions, LockOptions};
 
+use crate::bytes;
 use crate::error::distkv_error;
-use crate::options::{distkv_options, set};
-use crate::{bytes, handles};
+use crate::options::{assign, distkv_options, get_or_default, set};
 
 impl distkv_options {
     pub(crate) fn for_lock(options: *const distkv_options) -> LockOptions {
-        handles::look_if_any(options, |options| {
-            options.map(|options| options.lock.clone()).unwrap_or_default()
-        })
+        get_or_default(options, |options| options.lock.clone())
     }
 
     pub(crate) fn for_lease(options: *const distkv_options) -> LeaseOptions {
@@ -34,7 +32,7 @@ pub extern "C" fn distkv_options_set_label(
     label: *const c_char,
 ) -> *mut distkv_error {
     set(options, |options| {
-        options.lock.label = bytes::text_if_any(label, "label")?;
+        options.lock.label = bytes::optional_text(label, "label")?;
         Ok(())
     })
 }
@@ -48,8 +46,5 @@ pub extern "C" fn distkv_options_set_manual_renewal(
     options: *mut distkv_options,
     manual: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.lock.manual_renewal = manual;
-        Ok(())
-    })
+    assign(options, |options| options.lock.manual_renewal = manual)
 }

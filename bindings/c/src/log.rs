@@ -16,9 +16,9 @@ use kvcore::api::{Error, Kind, LogLevel, Logs, Result, may_wait};
 
 use crate::error::distkv_error;
 use crate::future::distkv_callback;
-use crate::guard::Process;
 use crate::handles::UserData;
-use crate::{bytes, guard, handles};
+use crate::process::{self, Process};
+use crate::{bytes, guard, handles, unwind};
 
 /// Log level: a failure.
 pub const DISTKV_LOG_ERROR: c_int = 1;
@@ -63,7 +63,7 @@ pub extern "C" fn distkv_log_set_callback(
     user_data: *mut c_void,
 ) -> *mut distkv_error {
     guard::call(|| {
-        let callback = callback.ok_or_else(|| handles::null("callback"))?;
+        let callback = callback.ok_or_else(|| handles::null_argument("callback"))?;
         let level = parse_level(level)?;
         replace(Some(Handler { level, callback, release, user_data: UserData::new(user_data) }))
     })
@@ -115,7 +115,7 @@ impl Worker {
     fn start(handler: Handler, previous: Option<Arc<Worker>>) -> Result<Arc<Worker>> {
         // For every registration: exit handlers run in reverse order, and this one must run before the destructors
         // of the objects that this callback uses.
-        guard::at_exit(stop_at_exit)?;
+        process::at_exit(stop_at_exit)?;
         let worker = Arc::new(Worker {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             process: Process::current()?,
@@ -139,7 +139,8 @@ impl Worker {
             previous.join();
         }
         while let Some(record) = logs.next() {
-            let (logger, message) = (bytes::for_c(record.logger), bytes::for_c(record.message));
+            let (logger, message) =
+                (bytes::to_c_string(record.logger), bytes::to_c_string(record.message));
             if self.id <= STOPPED_UP_TO.load(Ordering::Acquire) {
                 break;
             }
@@ -203,7 +204,7 @@ fn replace(handler: Option<Handler>) -> Result<()> {
 }
 
 extern "C" fn stop_at_exit() {
-    guard::answer((), || {
+    unwind::catch_or((), || {
         let Ok(latest) = registry() else { return };
         let Some(worker) = latest.clone() else { return };
         // Queued records are discarded: the callback may use variables of `main`, which has returned.
@@ -252,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_have_the_numbers_of_the_core() {
+    fn log_levels_match_the_core() {
         for level in DISTKV_LOG_ERROR..=DISTKV_LOG_DEBUG {
             assert_eq!(parse_level(level).unwrap() as c_int, level);
         }

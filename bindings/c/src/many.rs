@@ -7,56 +7,54 @@ use kvcore::api::limits::{BATCH_BYTES, BATCH_OPERATIONS, KEY_BYTES, READ_KEYS, V
 use kvcore::api::{Change, Changed, Client, Entry, Error, Expiry, Kind, Limits, Op, Result};
 
 use crate::answers::{Answer, distkv_answers};
-use crate::bytes::{Array, distkv_slice};
+use crate::bytes::{ArrayLimits, distkv_slice};
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
-use crate::handles::Out;
 use crate::options::distkv_options;
-use crate::{bytes, guard, handles};
+use crate::{bytes, guard, handles, unwind};
 
-pub(crate) const KEYS_TO_READ: Array = Array {
+pub(crate) const KEYS_TO_READ: ArrayLimits = ArrayLimits {
     name: "keys",
-    one: "key",
-    most: READ_KEYS,
-    bytes: KEY_BYTES,
-    bytes_in_all: READ_KEYS * KEY_BYTES,
+    element_name: "key",
+    max_len: READ_KEYS,
+    max_element_bytes: KEY_BYTES,
+    max_total_bytes: READ_KEYS * KEY_BYTES,
 };
-const KEYS_TO_PUT: Array = Array {
+const KEYS_TO_PUT: ArrayLimits = ArrayLimits {
     name: "keys",
-    one: "key",
-    most: BATCH_OPERATIONS,
-    bytes: KEY_BYTES,
-    bytes_in_all: BATCH_BYTES,
+    element_name: "key",
+    max_len: BATCH_OPERATIONS,
+    max_element_bytes: KEY_BYTES,
+    max_total_bytes: BATCH_BYTES,
 };
-pub(crate) const VALUES_TO_PUT: Array = Array {
+pub(crate) const VALUES_TO_PUT: ArrayLimits = ArrayLimits {
     name: "values",
-    one: "value",
-    most: BATCH_OPERATIONS,
-    bytes: VALUE_BYTES,
-    bytes_in_all: BATCH_BYTES,
+    element_name: "value",
+    max_len: BATCH_OPERATIONS,
+    max_element_bytes: VALUE_BYTES,
+    max_total_bytes: BATCH_BYTES,
 };
 
 /// An ordered list of puts and deletes. Owned by the caller, who frees it with distkv_batch_free; it depends on
 /// no other handle. Only one thread may modify it at a time.
 pub struct distkv_batch {
     pub(crate) changes: Vec<(Change, Expiry)>,
-    /// Of all changes together, as the limit counts them.
+    /// The total size of the changes, as counted against `BATCH_BYTES`.
     bytes: usize,
 }
 
 impl distkv_batch {
-    /// Adds a change. One that makes no sense, or one too many, is told here and not only where the batch is sent:
-    /// the caller knows which it was, and a batch that is never sent has a bound as well.
+    /// Adds a change. Validating here identifies the invalid change, and also bounds a batch that is never sent.
     fn add(&mut self, change: Change, expiry: Expiry) -> Result<()> {
         Limits::default().check_key(change.key())?;
-        let too_large = |what, name, value: usize, limit: usize| {
-            Error::new(Kind::TooLarge, what).with(name, value).with("limit", limit)
+        let too_large = |message, name, value: usize, limit: usize| {
+            Error::new(Kind::TooLarge, message).with(name, value).with("limit", limit)
         };
         let (operations, bytes) = (self.changes.len() + 1, self.bytes + change.weight());
         if operations > BATCH_OPERATIONS {
-            let what = "batch has too many operations";
-            return Err(too_large(what, "operations", operations, BATCH_OPERATIONS));
+            let message = "batch has too many operations";
+            return Err(too_large(message, "operations", operations, BATCH_OPERATIONS));
         }
         if bytes > BATCH_BYTES {
             return Err(too_large("batch is too large", "bytes", bytes, BATCH_BYTES));
@@ -89,10 +87,8 @@ pub extern "C" fn distkv_client_get_many(
     options: *const distkv_options,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(read(guard::wait(|| get_many(client, keys, count, options))?)));
-        Ok(())
+    guard::output(answers, "answers", &|| {
+        Ok(read(guard::wait(|| get_many(client, keys, count, options))?))
     })
 }
 
@@ -149,12 +145,8 @@ pub extern "C" fn distkv_client_put_many(
     options: *const distkv_options,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(changed(guard::wait(|| {
-            put_many(client, keys, values, count, options)
-        })?)));
-        Ok(())
+    guard::output(answers, "answers", &|| {
+        Ok(changed(guard::wait(|| put_many(client, keys, values, count, options))?))
     })
 }
 
@@ -172,7 +164,7 @@ pub extern "C" fn distkv_client_put_many_async(
 ) -> *mut distkv_future {
     distkv_future::begin(
         || put_many(client, keys, values, count, options),
-        |made| Ok(changed(made)),
+        |results| Ok(changed(results)),
     )
 }
 
@@ -193,7 +185,9 @@ fn put_many(
 /// Creates an empty batch; never NULL. Free it with distkv_batch_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_batch_new() -> *mut distkv_batch {
-    guard::answer(ptr::null_mut(), || handles::give(distkv_batch { changes: Vec::new(), bytes: 0 }))
+    unwind::catch_or(ptr::null_mut(), || {
+        handles::into_raw(distkv_batch { changes: Vec::new(), bytes: 0 })
+    })
 }
 
 /// Adds a put to a batch. Nothing is sent yet.
@@ -219,7 +213,7 @@ pub(crate) fn add_put(
     expiry: Expiry,
 ) -> *mut distkv_error {
     guard::call(|| {
-        handles::change(batch, "batch", |batch| {
+        handles::with_mut(batch, "batch", |batch| {
             let key = bytes::copy(key, "key", KEY_BYTES)?;
             let value = bytes::copy(value, "value", VALUE_BYTES)?;
             batch.add(Change::Put { key, value }, expiry)
@@ -237,7 +231,7 @@ pub extern "C" fn distkv_batch_delete(
     key: distkv_slice,
 ) -> *mut distkv_error {
     guard::call(|| {
-        handles::change(batch, "batch", |batch| {
+        handles::with_mut(batch, "batch", |batch| {
             let key = bytes::copy(key, "key", KEY_BYTES)?;
             batch.add(Change::Delete { key }, Expiry::Never)
         })
@@ -247,7 +241,7 @@ pub extern "C" fn distkv_batch_delete(
 /// Frees a batch. NULL does nothing. No other thread may be using it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
-    guard::answer((), || drop(handles::take_back(batch)));
+    handles::free(batch, drop);
 }
 
 /// Applies a batch, and blocks until each change is committed by a quorum. Changes within one root partition are
@@ -271,10 +265,8 @@ pub extern "C" fn distkv_client_batch(
     options: *const distkv_options,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(changed(guard::wait(|| send(client, batch, options))?)));
-        Ok(())
+    guard::output(answers, "answers", &|| {
+        Ok(changed(guard::wait(|| send(client, batch, options))?))
     })
 }
 
@@ -287,7 +279,7 @@ pub extern "C" fn distkv_client_batch_async(
     batch: *const distkv_batch,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| send(client, batch, options), |made| Ok(changed(made)))
+    distkv_future::begin(|| send(client, batch, options), |results| Ok(changed(results)))
 }
 
 fn send(
@@ -296,10 +288,10 @@ fn send(
     options: *const distkv_options,
 ) -> Result<Op<Vec<Result<Changed>>>> {
     let client = distkv_client::get(client)?;
-    let changes = handles::look(batch, "batch", |batch| {
+    let changes = handles::with_ref(batch, "batch", |batch| {
         if batch.changes.iter().any(|(_, expiry)| !matches!(expiry, Expiry::Never)) {
-            let why = "a batch with a ttl or lease must be applied with commit";
-            return Err(Error::new(Kind::InvalidArgument, why));
+            let message = "a batch with a ttl or lease must be applied with commit";
+            return Err(Error::new(Kind::InvalidArgument, message));
         }
         Ok(batch.changes.iter().map(|(change, _)| change.clone()).collect())
     })?;
@@ -317,8 +309,8 @@ fn apply(
     Ok(client.batch_with(changes, expiry, distkv_options::is_by_partition(options), call))
 }
 
-fn changed(made: Vec<Result<Changed>>) -> distkv_answers {
-    distkv_answers::new(made, Answer::Changed)
+fn changed(results: Vec<Result<Changed>>) -> distkv_answers {
+    distkv_answers::new(results, Answer::Changed)
 }
 
 #[cfg(test)]

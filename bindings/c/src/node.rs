@@ -3,9 +3,8 @@
 
 use std::ffi::{CString, c_char};
 use std::ptr;
-use std::time::Duration;
 
-use kvcore::api::{Error, Kind, Node, Op, Result, may_wait};
+use kvcore::api::{Error, Kind, Node, Op, Result};
 
 use crate::bytes::distkv_bytes;
 use crate::client::distkv_client;
@@ -28,16 +27,16 @@ pub struct distkv_node {
 impl distkv_node {
     fn new(node: Node) -> Result<distkv_node> {
         Ok(distkv_node {
-            id: bytes::for_c(node.id().to_string()),
-            cluster: bytes::for_c(node.cluster().to_string()),
-            address: bytes::for_c(node.address()),
-            http_address: node.http_address().map(bytes::for_c),
+            id: bytes::to_c_string(node.id().to_string()),
+            cluster: bytes::to_c_string(node.cluster().to_string()),
+            address: bytes::to_c_string(node.address()),
+            http_address: node.http_address().map(bytes::to_c_string),
             node: Slot::new("node", node)?,
         })
     }
 
     fn get(node: *const distkv_node) -> Result<Node> {
-        handles::look(node, "node", |node| node.node.get())
+        handles::with_ref(node, "node", |node| node.node.get())
     }
 }
 
@@ -59,12 +58,7 @@ pub extern "C" fn distkv_node_open_v(
     options: *const distkv_options,
     node: *mut *mut distkv_node,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(node, "node", ptr::null_mut())?;
-        let started = guard::wait(|| open(api_version, options))?;
-        out.set(handles::give(distkv_node::new(started)?));
-        Ok(())
-    })
+    guard::output(node, "node", &|| distkv_node::new(guard::wait(|| open(api_version, options))?))
 }
 
 /// Asynchronous form of distkv_node_open. Call it as distkv_node_open_async(options), which passes the version.
@@ -84,6 +78,20 @@ fn open(api_version: u32, options: *const distkv_options) -> Result<Op<Node>> {
     Ok(Node::start_with(distkv_options::for_node(options)?))
 }
 
+/// Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
+/// is closed when the future is freed.
+///
+/// @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
+///             distkv_node_free.
+/// @return As distkv_node_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_node(
+    future: *const distkv_future,
+    node: *mut *mut distkv_node,
+) -> *mut distkv_error {
+    guard::output(node, "node", &|| distkv_future::take(future))
+}
+
 /// The node's id: 16 hexadecimal digits, NUL-terminated.
 ///
 /// @param id Receives the text. It belongs to the node and is valid until distkv_node_free.
@@ -93,7 +101,7 @@ pub extern "C" fn distkv_node_id(
     node: *const distkv_node,
     id: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, id, "id", |node| Some(&node.id))
+    output_string(node, id, "id", |node| Some(&node.id))
 }
 
 /// The id of the cluster the node belongs to: 32 hexadecimal digits, NUL-terminated.
@@ -105,7 +113,7 @@ pub extern "C" fn distkv_node_cluster(
     node: *const distkv_node,
     cluster: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, cluster, "cluster", |node| Some(&node.cluster))
+    output_string(node, cluster, "cluster", |node| Some(&node.cluster))
 }
 
 /// The address advertised to other nodes and clients: "HOST:PORT", NUL-terminated.
@@ -117,7 +125,7 @@ pub extern "C" fn distkv_node_address(
     node: *const distkv_node,
     address: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, address, "address", |node| Some(&node.address))
+    output_string(node, address, "address", |node| Some(&node.address))
 }
 
 /// The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated. Since API version 3.
@@ -130,7 +138,7 @@ pub extern "C" fn distkv_node_http_address(
     node: *const distkv_node,
     address: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, address, "address", |node| node.http_address.as_ref())
+    output_string(node, address, "address", |node| node.http_address.as_ref())
 }
 
 /// Returns the node's metrics in the Prometheus text format, with or without "http_listen". Since API version 3.
@@ -144,12 +152,7 @@ pub extern "C" fn distkv_node_metrics(
     node: *const distkv_node,
     text: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(text, "text", ptr::null_mut())?;
-        let metrics = guard::wait(|| Ok(distkv_node::get(node)?.metrics()))?;
-        out.set(handles::give(distkv_bytes::new(metrics.into())));
-        Ok(())
-    })
+    guard::bytes_output(text, "text", || guard::wait(|| Ok(distkv_node::get(node)?.metrics())))
 }
 
 /// Asynchronous form of distkv_node_metrics.
@@ -171,12 +174,7 @@ pub extern "C" fn distkv_node_client(
     node: *const distkv_node,
     client: *mut *mut distkv_client,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(client, "client", ptr::null_mut())?;
-        let made = distkv_node::get(node)?.client()?;
-        out.set(handles::give(distkv_client::new(made)?));
-        Ok(())
-    })
+    guard::output(client, "client", &|| distkv_client::new(distkv_node::get(node)?.client()?))
 }
 
 /// Decommissions the node, and blocks until its replicas have moved and it is no longer a member. Close and free
@@ -193,7 +191,7 @@ pub extern "C" fn distkv_node_leave(
     timeout_ms: u32,
 ) -> *mut distkv_error {
     guard::call(|| {
-        if wait(|| Ok(distkv_node::get(node)?.leave()), timeout_ms)? {
+        if guard::wait_for(|| Ok(distkv_node::get(node)?.leave()), timeout_ms)? {
             return Ok(());
         }
         Err(Error::new(Kind::Timeout, "timed out waiting; the node is still leaving")
@@ -225,7 +223,7 @@ pub extern "C" fn distkv_node_wait_departed(
 ) -> *mut distkv_error {
     guard::call(|| {
         let out = Out::required(departed, "departed", false)?;
-        out.set(wait(|| Ok(distkv_node::get(node)?.departed()), timeout_ms)?);
+        out.set(guard::wait_for(|| Ok(distkv_node::get(node)?.departed()), timeout_ms)?);
         Ok(())
     })
 }
@@ -247,7 +245,7 @@ pub extern "C" fn distkv_node_wait_departed_async(node: *const distkv_node) -> *
 /// closed), or a shutdown error (the node is closed regardless). Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_close(node: *const distkv_node) -> *mut distkv_error {
-    guard::call(|| handles::look(node, "node", |node| node.node.close(close)))
+    guard::call(|| handles::with_ref(node, "node", |node| node.node.close(close)))
 }
 
 /// Frees a node, and closes it first if it is still open, as distkv_node_close would; shutdown errors are
@@ -255,42 +253,24 @@ pub extern "C" fn distkv_node_close(node: *const distkv_node) -> *mut distkv_err
 /// using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_free(node: *mut distkv_node) {
-    guard::answer((), || {
-        if let Some(node) = handles::take_back(node) {
-            node.node.end(close);
-        }
-    });
-}
-
-/// Whether an operation was over in time. One that was not is given up: it only watches.
-fn wait(begin: impl FnOnce() -> Result<Op<()>>, timeout_ms: u32) -> Result<bool> {
-    if timeout_ms == 0 {
-        return guard::wait(begin).map(|()| true);
-    }
-    may_wait()?;
-    let op = begin()?;
-    let done = op.wait_for(Duration::from_millis(timeout_ms.into()));
-    if done.is_none() {
-        op.cancel();
-    }
-    done.transpose().map(|done| done.is_some())
+    handles::free(node, |node| node.node.destroy(close));
 }
 
 fn close(node: Node) -> Result<()> {
     node.close()
 }
 
-fn tell(
+fn output_string(
     node: *const distkv_node,
-    place: *mut *const c_char,
+    pointer: *mut *const c_char,
     name: &'static str,
-    what: impl FnOnce(&distkv_node) -> Option<&CString>,
+    field: impl FnOnce(&distkv_node) -> Option<&CString>,
 ) -> *mut distkv_error {
     guard::call(|| {
-        let out = Out::required(place, name, ptr::null())?;
-        out.set(handles::look(node, "node", |node| {
+        let out = Out::required(pointer, name, ptr::null())?;
+        out.set(handles::with_ref(node, "node", |node| {
             node.node.get()?;
-            Ok(what(node).map_or(ptr::null(), |text| text.as_ptr()))
+            Ok(field(node).map_or(ptr::null(), |text| text.as_ptr()))
         })?);
         Ok(())
     })

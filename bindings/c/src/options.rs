@@ -2,6 +2,7 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
+use std::fmt::Display;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use kvcore::api::{
 };
 
 use crate::error::distkv_error;
-use crate::{bytes, guard, handles};
+use crate::{bytes, guard, handles, unwind};
 
 /// Options for a node, a client, a call, a scan, a watch, a backup, a restore or cluster tuning. Functions copy
 /// the options that they are given, so the caller may change, reuse or free them afterwards. A function ignores
@@ -41,28 +42,21 @@ pub struct distkv_options {
 }
 
 impl distkv_options {
-    /// What a node is started with.
     pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeOptions> {
-        handles::look_if_any(options, |options| {
+        handles::with_optional(options, |options| {
             let Some(options) = options else { return Ok(NodeOptions::default()) };
             options.settings.node_config()
         })
     }
 
-    /// What a client is connected with.
     pub(crate) fn for_client(options: *const distkv_options) -> Settings {
-        handles::look_if_any(options, |options| {
-            options.map_or_else(Settings::default, |options| Settings::clone(&options.settings))
-        })
+        get_or_default(options, |options| Settings::clone(&options.settings))
     }
 
-    /// What a call is made with.
     pub(crate) fn for_call(options: *const distkv_options) -> CallOptions {
-        handles::look_if_any(options, |options| {
-            options.map_or_else(CallOptions::default, |options| CallOptions {
-                timeout: options.timeout,
-                ..options.call.clone()
-            })
+        get_or_default(options, |options| CallOptions {
+            timeout: options.timeout,
+            ..options.call.clone()
         })
     }
 
@@ -76,7 +70,7 @@ impl distkv_options {
     /// The TTL options of an increment or an update, which support no lease or fence.
     pub(crate) fn ttl_options(options: *const distkv_options) -> Result<TtlOptions> {
         distkv_options::for_unfenced_write(options)?;
-        handles::look_if_any(options, |options| match options {
+        handles::with_optional(options, |options| match options {
             Some(distkv_options { lease: Some(_), .. }) => Err(unsupported("lease")),
             Some(&distkv_options { ttl, keep_ttl, .. }) => Ok(TtlOptions { ttl, keep_ttl }),
             None => Ok(TtlOptions::default()),
@@ -93,7 +87,7 @@ impl distkv_options {
 
     /// Fails if a TTL, a lease or `keep_ttl` is set.
     pub(crate) fn reject_expiry(options: *const distkv_options) -> Result<()> {
-        handles::look_if_any(options, |options| match options {
+        handles::with_optional(options, |options| match options {
             Some(distkv_options { ttl: Some(_), .. }) => Err(unsupported("ttl")),
             Some(distkv_options { lease: Some(_), .. }) => Err(unsupported("lease")),
             Some(distkv_options { keep_ttl: Some(true), .. }) => Err(unsupported("keep_ttl")),
@@ -103,7 +97,7 @@ impl distkv_options {
 
     /// When the key of a put expires.
     pub(crate) fn expiry(options: *const distkv_options) -> Result<Expiry> {
-        handles::look_if_any(options, |options| {
+        handles::with_optional(options, |options| {
             options.map_or(Ok(Expiry::Never), |options| {
                 Expiry::new(options.ttl, options.lease)?.keeping(options.keep_ttl == Some(true))
             })
@@ -112,51 +106,55 @@ impl distkv_options {
 
     /// The lock that a write depends on.
     pub(crate) fn fence(options: *const distkv_options) -> Result<Option<Fence>> {
-        handles::look_if_any(options, |options| {
+        handles::with_optional(options, |options| {
             let fence = options.and_then(|options| options.fence.as_ref());
-            fence.map(|fence| fence.as_ref().cloned().map_err(Error::again)).transpose()
+            fence.map(|fence| fence.as_ref().cloned().map_err(Error::duplicate)).transpose()
         })
     }
 
-    /// What a watch is opened with.
     pub(crate) fn for_watch(options: *const distkv_options) -> WatchOptions {
-        handles::look_if_any(options, |options| {
-            let Some(options) = options else { return WatchOptions::default() };
+        get_or_default(options, |options| {
             let mut watch = options.watch.clone();
             watch.timeout = options.timeout;
             watch
         })
     }
 
-    /// What a scan looks for; how long it may wait and how fresh it is, it has in common with calls.
+    /// Scans share the timeout and read settings of calls.
     pub(crate) fn for_scan(options: *const distkv_options) -> ScanOptions {
-        let call = distkv_options::for_call(options);
-        handles::look_if_any(options, |options| ScanOptions {
-            timeout: call.timeout,
-            consistency: call.consistency,
-            prefer: call.prefer,
-            ..options.map_or_else(ScanOptions::default, |options| options.scan.clone())
-        })
+        let CallOptions { timeout, consistency, prefer, .. } = distkv_options::for_call(options);
+        let scan = get_or_default(options, |options| options.scan.clone());
+        ScanOptions { timeout, consistency, prefer, ..scan }
     }
 
-    /// What of a cluster is to be tuned.
+    /// The tuning settings to change.
     pub(crate) fn for_tuning(options: *const distkv_options) -> Retune {
-        handles::look_if_any(options, |options| {
-            options.map_or_else(Retune::default, |options| options.tuning)
-        })
+        get_or_default(options, |options| options.tuning)
     }
 
     /// The scaling settings to change.
     pub(crate) fn for_rescale(options: *const distkv_options) -> Rescale {
-        handles::look_if_any(options, |options| {
-            options.map_or_else(Rescale::default, |options| options.rescale)
-        })
+        get_or_default(options, |options| options.rescale)
     }
 
     /// Whether a multi-key call is atomic per current partition, instead of per root partition.
     pub(crate) fn is_by_partition(options: *const distkv_options) -> bool {
-        handles::look_if_any(options, |options| options.is_some_and(|options| options.by_partition))
+        get_or_default(options, |options| options.by_partition)
     }
+}
+
+/// Reads from options that may be null.
+pub(crate) fn get_or_default<T: Default>(
+    options: *const distkv_options,
+    get: impl FnOnce(&distkv_options) -> T,
+) -> T {
+    handles::with_optional(options, |options| options.map(get).unwrap_or_default())
+}
+
+pub(crate) fn out_of_range(setting: &'static str, value: impl Display) -> Error {
+    Error::new(Kind::InvalidArgument, "setting out of range")
+        .with("setting", setting)
+        .with("value", value)
 }
 
 fn unsupported(option: &'static str) -> Error {
@@ -168,13 +166,13 @@ fn unsupported(option: &'static str) -> Error {
 /// the options themselves may be changed by one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_new() -> *mut distkv_options {
-    guard::answer(std::ptr::null_mut(), || handles::give(distkv_options::default()))
+    unwind::catch_or(std::ptr::null_mut(), || handles::into_raw(distkv_options::default()))
 }
 
 /// Frees options. NULL does nothing. No other thread may be using them.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_free(options: *mut distkv_options) {
-    guard::answer((), || drop(handles::take_back(options)));
+    handles::free(options, drop);
 }
 
 /// Sets a node or client option by name, replacing any earlier value. Since API version 2.
@@ -317,9 +315,9 @@ pub extern "C" fn distkv_options_set_disk_reserve(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_snapshot_rate(
     options: *mut distkv_options,
-    bytes_a_second: u64,
+    bytes_per_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| options.settings.set("snapshot_rate", bytes_a_second))
+    set(options, |options| options.settings.set("snapshot_rate", bytes_per_second))
 }
 
 /// Node: the rate limit for background disk writes, in bytes per second. 1 MiB to 16 GiB. Default: 256 MiB.
@@ -328,9 +326,9 @@ pub extern "C" fn distkv_options_set_snapshot_rate(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_compaction_rate(
     options: *mut distkv_options,
-    bytes_a_second: u64,
+    bytes_per_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| options.settings.set("compaction_rate", bytes_a_second))
+    set(options, |options| options.settings.set("compaction_rate", bytes_per_second))
 }
 
 /// Node: milliseconds between Raft heartbeats, 10 to a third of the election timeout; keep it above the
@@ -370,10 +368,7 @@ pub extern "C" fn distkv_options_set_moves_per_node(
     options: *mut distkv_options,
     moves: u32,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.tuning.moves_per_node = Some(moves);
-        Ok(())
-    })
+    assign(options, |options| options.tuning.moves_per_node = Some(moves))
 }
 
 /// Tuning: each node's rate limit for sending replicas, in bytes per second, 1 MiB to just below 4 GiB. A
@@ -384,12 +379,9 @@ pub extern "C" fn distkv_options_set_moves_per_node(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_move_rate(
     options: *mut distkv_options,
-    bytes_a_second: u64,
+    bytes_per_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.tuning.move_rate = Some(bytes_a_second);
-        Ok(())
-    })
+    assign(options, |options| options.tuning.move_rate = Some(bytes_per_second))
 }
 
 /// Tuning: pauses rebalancing. Moves in flight finish, and no new ones start. Default: unchanged (false in
@@ -401,10 +393,7 @@ pub extern "C" fn distkv_options_set_paused(
     options: *mut distkv_options,
     paused: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.tuning.paused = Some(paused);
-        Ok(())
-    })
+    assign(options, |options| options.tuning.paused = Some(paused))
 }
 
 /// Tuning: milliseconds after which an unreachable node is declared dead and its replicas are rebuilt on
@@ -416,10 +405,7 @@ pub extern "C" fn distkv_options_set_dead_node_timeout_ms(
     options: *mut distkv_options,
     timeout_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.tuning.dead_node_timeout_ms = Some(timeout_ms);
-        Ok(())
-    })
+    assign(options, |options| options.tuning.dead_node_timeout_ms = Some(timeout_ms))
 }
 
 /// Tuning: if at least this fraction of the nodes is unreachable at once, none is declared dead. 0.001 to
@@ -434,9 +420,7 @@ pub extern "C" fn distkv_options_set_max_dead_fraction(
     set(options, |options| {
         let milli = (fraction * 1000.0).round();
         if !(0.0..=f64::from(u32::MAX)).contains(&milli) {
-            return Err(Error::new(Kind::InvalidArgument, "setting out of range")
-                .with("setting", "max_dead_fraction")
-                .with("value", fraction));
+            return Err(out_of_range("max_dead_fraction", fraction));
         }
         options.tuning.max_dead_milli = Some(milli as u32);
         Ok(())
@@ -455,10 +439,7 @@ pub extern "C" fn distkv_options_set_timeout_ms(
 ) -> *mut distkv_error {
     set(options, |options| {
         if timeout_ms == 0 {
-            return Err(Error::new(Kind::InvalidArgument, "setting out of range")
-                .with("setting", "timeout_ms")
-                .with("value", timeout_ms)
-                .with("least", 1));
+            return Err(out_of_range("timeout_ms", timeout_ms).with("least", 1));
         }
         let timeout = Duration::from_millis(timeout_ms.into());
         options.timeout = Some(timeout);
@@ -471,7 +452,18 @@ pub(crate) fn set(
     options: *mut distkv_options,
     set: impl FnOnce(&mut distkv_options) -> Result<()>,
 ) -> *mut distkv_error {
-    guard::call(|| handles::change(options, "options", set))
+    guard::call(|| handles::with_mut(options, "options", set))
+}
+
+/// Like [`set`], for a setter that accepts every value.
+pub(crate) fn assign(
+    options: *mut distkv_options,
+    assign: impl FnOnce(&mut distkv_options),
+) -> *mut distkv_error {
+    set(options, |options| {
+        assign(options);
+        Ok(())
+    })
 }
 
 #[cfg(test)]

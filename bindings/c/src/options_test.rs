@@ -3,16 +3,11 @@ use std::ptr;
 
 use super::*;
 use crate::bootstrap_options::*;
-use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, distkv_error_code, distkv_error_free};
-
-fn code(error: *mut distkv_error) -> i32 {
-    let code = distkv_error_code(error);
-    distkv_error_free(error);
-    code
-}
+use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK};
+use crate::outcome::{code, ok};
 
 #[test]
-fn every_setting_arrives() {
+fn every_setter_takes_effect() {
     let options = distkv_options_new();
     for error in [
         distkv_options_set_listen(options, c"127.0.0.1:7400".as_ptr()),
@@ -40,7 +35,7 @@ fn every_setting_arrives() {
         distkv_options_set_max_dead_fraction(options, 1.001),
         distkv_options_set_timeout_ms(options, 1500),
     ] {
-        assert_eq!(code(error), DISTKV_OK);
+        ok(error);
     }
 
     assert_eq!(distkv_options::for_scan(options).timeout, Some(Duration::from_millis(1500)));
@@ -83,7 +78,7 @@ fn every_setting_arrives() {
 }
 
 #[test]
-fn no_options_are_the_defaults() {
+fn null_options_give_the_defaults() {
     let config = distkv_options::for_node(ptr::null()).unwrap();
     assert_eq!(config.listen, NodeOptions::default().listen);
     assert_eq!(config.start_timeout, NodeOptions::default().start_timeout);
@@ -100,7 +95,7 @@ fn no_options_are_the_defaults() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_changes_nothing() {
+fn invalid_values_are_rejected_and_change_nothing() {
     let options = distkv_options_new();
     for error in [
         distkv_options_set_partitions(options, 65_536 + 64),
@@ -125,7 +120,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn options_that_are_null_are_named() {
+fn setters_reject_null_options() {
     for error in [
         distkv_options_set_listen(ptr::null_mut(), c"".as_ptr()),
         distkv_options_set_bootstrap(ptr::null_mut(), true),
@@ -154,7 +149,7 @@ fn options_are_set_by_name() {
     for (name, value) in [(ptr::null(), c"z".as_ptr()), (c"zone".as_ptr(), ptr::null())] {
         assert_eq!(code(distkv_options_set(options, name, value)), DISTKV_INVALID_ARGUMENT);
     }
-    assert_eq!(code(distkv_options_add_join(options, c"c:3".as_ptr())), DISTKV_OK);
+    ok(distkv_options_add_join(options, c"c:3".as_ptr()));
     let config = distkv_options::for_node(options).unwrap();
     assert_eq!(config.storage.memory_limit, 64 << 20);
     assert_eq!(config.data_dir.as_ref().unwrap().as_os_str().as_encoded_bytes(), b"/\xff");

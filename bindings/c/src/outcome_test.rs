@@ -1,11 +1,16 @@
-//! Test helpers that read errors and pass strings as a C caller would.
+//! Test helpers that use the exports as a C caller would.
 
 use std::ffi::CStr;
+use std::ptr;
 
 use crate::bytes::distkv_slice;
+use crate::client::distkv_client;
 use crate::error::{
-    DISTKV_OK, distkv_error, distkv_error_code, distkv_error_free, distkv_error_message,
+    DISTKV_INVALID_ARGUMENT, DISTKV_OK, distkv_error, distkv_error_code, distkv_error_free,
+    distkv_error_message,
 };
+use crate::node::{distkv_node, distkv_node_client, distkv_node_open_v};
+use crate::version::DISTKV_API_VERSION;
 
 /// The code and the message of an error, which is freed.
 pub fn outcome(error: *mut distkv_error) -> (i32, String) {
@@ -28,7 +33,20 @@ pub fn ok(error: *mut distkv_error) {
     assert_eq!(outcome(error), (DISTKV_OK, String::new()));
 }
 
-/// Text, lent for as long as it is there.
-pub fn lent(text: &str) -> distkv_slice {
-    distkv_slice::lent(text.as_bytes())
+/// The [`outcome`] of a call whose argument `name` is null.
+pub fn null_error(name: &str) -> (i32, String) {
+    (DISTKV_INVALID_ARGUMENT, format!("argument is null argument=`{name}`"))
+}
+
+/// Borrows a string as a slice.
+pub fn slice(text: &str) -> distkv_slice {
+    distkv_slice::borrowed(text.as_bytes())
+}
+
+/// Starts an in-memory node and creates a client of it.
+pub fn node_and_client() -> (*mut distkv_node, *mut distkv_client) {
+    let (mut node, mut client) = (ptr::null_mut(), ptr::null_mut());
+    ok(distkv_node_open_v(DISTKV_API_VERSION, ptr::null(), &raw mut node));
+    ok(distkv_node_client(node, &raw mut client));
+    (node, client)
 }

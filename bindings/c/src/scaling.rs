@@ -1,10 +1,8 @@
 //! Setters of the options for partition splits and the replication factor.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
-use kvcore::api::{Error, Kind};
-
 use crate::error::distkv_error;
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options, out_of_range, set};
 
 /// Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
 /// partition are atomic. By default the keys of one root partition (one that the cluster was created with) are,
@@ -17,10 +15,7 @@ pub extern "C" fn distkv_options_set_by_partition(
     options: *mut distkv_options,
     by_partition: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.by_partition = by_partition;
-        Ok(())
-    })
+    assign(options, |options| options.by_partition = by_partition)
 }
 
 /// Scaling: the new number of replicas per partition, 1 to 9. distkv_options_set_replication_factor does not
@@ -33,11 +28,8 @@ pub extern "C" fn distkv_options_set_target_replication_factor(
     replication_factor: u32,
 ) -> *mut distkv_error {
     set(options, |options| {
-        let factor = u8::try_from(replication_factor).map_err(|_| {
-            Error::new(Kind::InvalidArgument, "setting out of range")
-                .with("setting", "replication_factor")
-                .with("value", replication_factor)
-        })?;
+        let factor = u8::try_from(replication_factor)
+            .map_err(|_| out_of_range("replication_factor", replication_factor))?;
         options.rescale.replication_factor = Some(factor);
         Ok(())
     })
@@ -52,10 +44,7 @@ pub extern "C" fn distkv_options_set_auto_split(
     options: *mut distkv_options,
     auto_split: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.rescale.auto_split = Some(auto_split);
-        Ok(())
-    })
+    assign(options, |options| options.rescale.auto_split = Some(auto_split))
 }
 
 /// Scaling: the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB. Default: unchanged
@@ -67,8 +56,5 @@ pub extern "C" fn distkv_options_set_split_size(
     options: *mut distkv_options,
     bytes: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.rescale.split_size = Some(bytes);
-        Ok(())
-    })
+    assign(options, |options| options.rescale.split_size = Some(bytes))
 }

@@ -1,7 +1,7 @@
 //! `distkv_scan`: exports to iterate over a key range. Borrowed pairs stay valid after the scan is closed.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
-use std::{ptr, vec};
+use std::vec;
 
 use kvcore::api::{Op, Pair, Result, Scan};
 use parking_lot::Mutex;
@@ -19,15 +19,15 @@ use crate::{guard, handles};
 /// each call invalidates the slices from the previous one. Only distkv_scan_close may be called concurrently.
 pub struct distkv_scan {
     scan: Slot<Scan>,
-    /// Not inside the slot: what was lent lasts longer than the scan is open.
+    /// Outside the slot, because borrowed slices stay valid after the scan is closed.
     page: Mutex<Page>,
 }
 
-/// What is here already.
+/// Buffered pairs.
 #[derive(Default)]
 struct Page {
-    /// The pair that the caller looks at.
-    lent: Option<Pair>,
+    /// The pair that the caller borrows.
+    current: Option<Pair>,
     rest: vec::IntoIter<Pair>,
 }
 
@@ -49,13 +49,11 @@ pub extern "C" fn distkv_client_scan(
     options: *const distkv_options,
     scan: *mut *mut distkv_scan,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(scan, "scan", ptr::null_mut())?;
+    guard::output(scan, "scan", &|| {
         let client = distkv_client::get(client)?;
-        let begun = client.scan(distkv_options::for_scan(options))?;
-        let scan = Slot::new("scan", begun)?;
-        out.set(handles::give(distkv_scan { scan, page: Mutex::default() }));
-        Ok(())
+        let cursor = client.scan(distkv_options::for_scan(options))?;
+        let scan = Slot::new("scan", cursor)?;
+        Ok(distkv_scan { scan, page: Mutex::default() })
     })
 }
 
@@ -82,24 +80,24 @@ pub extern "C" fn distkv_scan_next(
     revision: *mut u64,
 ) -> *mut distkv_error {
     guard::call(|| {
-        let key = Out::optional(key, distkv_slice::nothing());
-        let value = Out::optional(value, distkv_slice::nothing());
+        let key = Out::optional(key, distkv_slice::empty());
+        let value = Out::optional(value, distkv_slice::empty());
         let revision = Out::optional(revision, 0);
         let found = Out::required(found, "found", false)?;
-        handles::look(scan, "scan", |scan| {
-            // First: in a child the lock may be held by a thread that is no more.
-            let begun = scan.scan.get()?;
+        handles::with_ref(scan, "scan", |scan| {
+            // Check for a fork before locking: in a child, the lock's holder may no longer exist.
+            let cursor = scan.scan.get()?;
             let mut page = scan.page.lock();
-            page.lent = None;
+            page.current = None;
             if page.rest.as_slice().is_empty() {
-                page.rest = guard::wait(|| Ok(begun.next()))?.into_iter();
+                page.rest = guard::wait(|| Ok(cursor.next()))?.into_iter();
             }
             let Some(pair) = page.rest.next() else { return Ok(()) };
             found.set(true);
-            key.set(distkv_slice::lent(&pair.key));
-            value.set(distkv_slice::lent(&pair.value));
+            key.set(distkv_slice::borrowed(&pair.key));
+            value.set(distkv_slice::borrowed(&pair.value));
             revision.set(pair.revision);
-            page.lent = Some(pair);
+            page.current = Some(pair);
             Ok(())
         })
     })
@@ -117,11 +115,7 @@ pub extern "C" fn distkv_scan_next_many(
     scan: *const distkv_scan,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(found(guard::wait(|| next_many(scan))?)));
-        Ok(())
-    })
+    guard::output(answers, "answers", &|| Ok(found(guard::wait(|| next_many(scan))?)))
 }
 
 /// Asynchronous form of distkv_scan_next_many. Wait for it to complete before starting another. Pairs that are
@@ -134,17 +128,17 @@ pub extern "C" fn distkv_scan_next_many_async(scan: *const distkv_scan) -> *mut 
 }
 
 fn next_many(scan: *const distkv_scan) -> Result<Op<Vec<Pair>>> {
-    handles::look(scan, "scan", |scan| {
-        // First: in a child the lock may be held by a thread that is no more.
-        let begun = scan.scan.get()?;
+    handles::with_ref(scan, "scan", |scan| {
+        // Check for a fork before locking, as in `distkv_scan_next`.
+        let cursor = scan.scan.get()?;
         let page = std::mem::take(&mut *scan.page.lock());
-        begun.give_back(page.rest);
-        Ok(begun.next())
+        cursor.give_back(page.rest);
+        Ok(cursor.next())
     })
 }
 
 fn found(pairs: Vec<Pair>) -> distkv_answers {
-    distkv_answers::new(pairs.into_iter().map(Ok).collect(), Answer::Found)
+    distkv_answers::new(pairs.into_iter().map(Ok).collect(), Answer::Scanned)
 }
 
 /// Closes a scan early: nothing more is read, and later calls of distkv_scan_next return DISTKV_CLOSED; one in
@@ -153,18 +147,16 @@ fn found(pairs: Vec<Pair>) -> distkv_answers {
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_close(scan: *const distkv_scan) -> *mut distkv_error {
-    guard::call(|| handles::look(scan, "scan", |scan| scan.scan.close_anywhere(|_| Ok(()))))
+    guard::call(|| {
+        handles::with_ref(scan, "scan", |scan| scan.scan.close_callback_safe(|_| Ok(())))
+    })
 }
 
 /// Frees a scan, and closes it first if it is still open; slices borrowed from it become invalid. NULL does
 /// nothing; neither does a scan created before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_free(scan: *mut distkv_scan) {
-    guard::answer((), || {
-        if let Some(scan) = handles::take_back(scan) {
-            scan.scan.end(|_| Ok(()));
-        }
-    });
+    handles::free(scan, |scan| scan.scan.destroy(|_| Ok(())));
 }
 
 #[cfg(test)]

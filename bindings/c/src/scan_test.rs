@@ -1,4 +1,6 @@
-//! Scans over a node in this process, driven through the exports as C would.
+//! Tests of the scan exports on an in-process node.
+
+use std::ptr;
 
 use super::*;
 use crate::answers::{distkv_answers_free, distkv_answers_len, distkv_answers_revision};
@@ -10,34 +12,24 @@ use crate::call_options::{
     distkv_options_set_start,
 };
 use crate::client::{distkv_client_close, distkv_client_free};
-use crate::error::{DISTKV_CLOSED, DISTKV_INVALID_ARGUMENT};
+use crate::error::DISTKV_CLOSED;
 use crate::many::distkv_client_put_many;
-use crate::node::{
-    distkv_node, distkv_node_client, distkv_node_close, distkv_node_free, distkv_node_open_v,
-};
+use crate::node::{distkv_node_client, distkv_node_close, distkv_node_free};
 use crate::options::{distkv_options_free, distkv_options_new};
-use crate::outcome::{code, lent, ok, outcome};
-use crate::version::DISTKV_API_VERSION;
+use crate::outcome::{code, node_and_client, null_error, ok, outcome, slice};
 
-fn text(lent: distkv_slice) -> String {
-    String::from_utf8(bytes::copy(lent, "lent", 1 << 20).unwrap().to_vec()).unwrap()
+fn text(borrowed: distkv_slice) -> String {
+    String::from_utf8(bytes::copy(borrowed, "slice", 1 << 20).unwrap().to_vec()).unwrap()
 }
 
-fn node_and_client() -> (*mut distkv_node, *mut distkv_client) {
-    let (mut node, mut client) = (ptr::null_mut(), ptr::null_mut());
-    ok(distkv_node_open_v(DISTKV_API_VERSION, ptr::null(), &raw mut node));
-    ok(distkv_node_client(node, &raw mut client));
-    (node, client)
-}
-
-/// Puts keys, each of which has itself in capitals as its value; their revisions.
+/// Puts each key with its uppercase form as the value, and returns the revisions.
 fn put(client: *const distkv_client, keys: &[String]) -> Vec<u64> {
     let values: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
-    let keys: Vec<_> = keys.iter().map(|key| lent(key)).collect();
-    let values: Vec<_> = values.iter().map(|value| lent(value)).collect();
-    let (keys_at, values_at, count) = (keys.as_ptr(), values.as_ptr(), keys.len());
+    let keys: Vec<_> = keys.iter().map(|key| slice(key)).collect();
+    let values: Vec<_> = values.iter().map(|value| slice(value)).collect();
+    let (keys_ptr, values_ptr, count) = (keys.as_ptr(), values.as_ptr(), keys.len());
     let mut answers = ptr::null_mut();
-    ok(distkv_client_put_many(client, keys_at, values_at, count, ptr::null(), &raw mut answers));
+    ok(distkv_client_put_many(client, keys_ptr, values_ptr, count, ptr::null(), &raw mut answers));
     assert_eq!(distkv_answers_len(answers), count);
     let revisions = (0..count).map(|index| distkv_answers_revision(answers, index)).collect();
     distkv_answers_free(answers);
@@ -52,7 +44,7 @@ fn begin(client: *const distkv_client, options: *const distkv_options) -> *mut d
 
 fn next(scan: *const distkv_scan) -> Option<(String, String, u64)> {
     let (mut found, mut revision) = (false, 0);
-    let (mut key, mut value) = (distkv_slice::nothing(), distkv_slice::nothing());
+    let (mut key, mut value) = (distkv_slice::empty(), distkv_slice::empty());
     ok(distkv_scan_next(scan, &raw mut found, &raw mut key, &raw mut value, &raw mut revision));
     if !found {
         assert!(key.data.is_null() && value.data.is_null() && revision == 0);
@@ -61,21 +53,26 @@ fn next(scan: *const distkv_scan) -> Option<(String, String, u64)> {
     Some((text(key), text(value), revision))
 }
 
-/// The keys that a scan finds with these options, which it frees.
+/// Calls `distkv_scan_next` without the optional outputs.
+fn advance(scan: *const distkv_scan, found: *mut bool) -> *mut distkv_error {
+    distkv_scan_next(scan, found, ptr::null_mut(), ptr::null_mut(), ptr::null_mut())
+}
+
+/// Returns the keys of a scan, and frees `options`.
 fn keys(client: *const distkv_client, options: *mut distkv_options) -> Vec<String> {
     let scan = begin(client, options);
     distkv_options_free(options);
     let keys = std::iter::from_fn(|| next(scan)).map(|(key, ..)| key).collect();
-    // It has ended, and stays so.
+    // An exhausted scan stays exhausted.
     assert_eq!(next(scan), None);
     distkv_scan_free(scan);
     keys
 }
 
 #[test]
-fn every_pair_comes_once_and_in_order() {
+fn returns_every_pair_once_in_order() {
     let (node, client) = node_and_client();
-    // More than are read at once.
+    // More than one page.
     let all: Vec<String> = (0..2500).map(|number| format!("key/{number:05}")).collect();
     let revisions = put(client, &all);
     let scan = begin(client, ptr::null());
@@ -90,7 +87,7 @@ fn every_pair_comes_once_and_in_order() {
 }
 
 #[test]
-fn options_choose_what_comes() {
+fn options_select_the_results() {
     let (node, client) = node_and_client();
     let all = ["a", "b/1", "b/2", "b/3", "c"].map(str::to_owned);
     put(client, &all);
@@ -98,12 +95,12 @@ fn options_choose_what_comes() {
     assert_eq!(keys(client, ptr::null_mut()), all);
 
     let options = distkv_options_new();
-    ok(distkv_options_set_prefix(options, lent("b/")));
+    ok(distkv_options_set_prefix(options, slice("b/")));
     assert_eq!(keys(client, options), ["b/1", "b/2", "b/3"]);
 
     let options = distkv_options_new();
-    ok(distkv_options_set_start(options, lent("b")));
-    ok(distkv_options_set_end(options, lent("b/3")));
+    ok(distkv_options_set_start(options, slice("b")));
+    ok(distkv_options_set_end(options, slice("b/3")));
     ok(distkv_options_set_reverse(options, true));
     assert_eq!(keys(client, options), ["b/2", "b/1"]);
 
@@ -118,8 +115,8 @@ fn options_choose_what_comes() {
     }
 
     let options = distkv_options_new();
-    ok(distkv_options_set_start(options, lent("c")));
-    ok(distkv_options_set_end(options, lent("a")));
+    ok(distkv_options_set_start(options, slice("c")));
+    ok(distkv_options_set_end(options, slice("a")));
     assert_eq!(keys(client, options), Vec::<String>::new());
 
     let options = distkv_options_new();
@@ -140,14 +137,14 @@ fn options_choose_what_comes() {
 }
 
 #[test]
-fn what_was_lent_outlasts_all_but_the_scan() {
+fn borrowed_slices_are_valid_until_the_scan_is_freed() {
     let (node, client) = node_and_client();
     put(client, &["key".to_owned()]);
     let scan = begin(client, ptr::null());
     let mut found = false;
-    let (mut key, mut value) = (distkv_slice::nothing(), distkv_slice::nothing());
-    let (key_at, value_at) = (&raw mut key, &raw mut value);
-    ok(distkv_scan_next(scan, &raw mut found, key_at, value_at, ptr::null_mut()));
+    let (mut key, mut value) = (distkv_slice::empty(), distkv_slice::empty());
+    let (key_ptr, value_ptr) = (&raw mut key, &raw mut value);
+    ok(distkv_scan_next(scan, &raw mut found, key_ptr, value_ptr, ptr::null_mut()));
     assert!(found);
     distkv_client_free(client);
     distkv_node_free(node);
@@ -157,7 +154,7 @@ fn what_was_lent_outlasts_all_but_the_scan() {
 }
 
 #[test]
-fn a_closed_scan_answers_closed_and_empties_its_outputs() {
+fn closed_scan_returns_closed_and_clears_outputs() {
     let (node, client) = node_and_client();
     put(client, &["a".to_owned(), "b".to_owned()]);
     let scan = begin(client, ptr::null());
@@ -166,13 +163,13 @@ fn a_closed_scan_answers_closed_and_empties_its_outputs() {
         ok(distkv_scan_close(scan));
     }
     let (mut found, mut revision) = (true, 9);
-    let (mut key, mut value) = (lent("left"), lent("over"));
+    let (mut key, mut value) = (slice("left"), slice("over"));
     let failed =
         distkv_scan_next(scan, &raw mut found, &raw mut key, &raw mut value, &raw mut revision);
     assert_eq!(outcome(failed), (DISTKV_CLOSED, "the handle was closed handle=`scan`".into()));
     assert!(!found && key.data.is_null() && key.len == 0 && value.len == 0 && revision == 0);
     distkv_scan_free(scan);
-    // One that was never begun.
+    // Frees a scan that was never read.
     distkv_scan_free(begin(client, ptr::null()));
     distkv_client_free(client);
     distkv_node_free(node);
@@ -185,8 +182,7 @@ fn a_scan_ends_with_its_client_or_node() {
     let scan = begin(client, ptr::null());
     ok(distkv_client_close(client));
     let mut found = true;
-    let (none, nothing) = (ptr::null_mut(), ptr::null_mut());
-    assert_eq!(code(distkv_scan_next(scan, &raw mut found, nothing, nothing, none)), DISTKV_CLOSED);
+    assert_eq!(code(advance(scan, &raw mut found)), DISTKV_CLOSED);
     assert!(!found);
     let mut another = scan;
     assert_eq!(code(distkv_client_scan(client, ptr::null(), &raw mut another)), DISTKV_CLOSED);
@@ -198,27 +194,24 @@ fn a_scan_ends_with_its_client_or_node() {
     ok(distkv_node_client(node, &raw mut client));
     let scan = begin(client, ptr::null());
     ok(distkv_node_close(node));
-    assert_eq!(code(distkv_scan_next(scan, &raw mut found, nothing, nothing, none)), DISTKV_CLOSED);
+    assert_eq!(code(advance(scan, &raw mut found)), DISTKV_CLOSED);
     distkv_node_free(node);
     distkv_client_free(client);
     distkv_scan_free(scan);
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn null_arguments_are_rejected() {
     let (node, client) = node_and_client();
     let scan = begin(client, ptr::null());
-    let (none, nothing, mut found) = (ptr::null_mut(), ptr::null_mut(), true);
+    let mut found = true;
     for (name, error) in [
         ("scan", distkv_client_scan(client, ptr::null(), ptr::null_mut())),
-        ("scan", distkv_scan_next(ptr::null(), &raw mut found, nothing, nothing, none)),
-        ("found", distkv_scan_next(scan, ptr::null_mut(), nothing, nothing, none)),
+        ("scan", advance(ptr::null(), &raw mut found)),
+        ("found", advance(scan, ptr::null_mut())),
         ("scan", distkv_scan_close(ptr::null())),
     ] {
-        assert_eq!(
-            outcome(error),
-            (DISTKV_INVALID_ARGUMENT, format!("argument is null argument=`{name}`"))
-        );
+        assert_eq!(outcome(error), null_error(name));
     }
     assert!(!found);
     distkv_scan_free(scan);
@@ -227,7 +220,7 @@ fn what_makes_no_sense_is_refused() {
     let mut scan = scan;
     assert_eq!(
         outcome(distkv_client_scan(ptr::null(), ptr::null(), &raw mut scan)),
-        (DISTKV_INVALID_ARGUMENT, "argument is null argument=`client`".to_owned())
+        null_error("client")
     );
     assert!(scan.is_null());
     distkv_client_free(client);

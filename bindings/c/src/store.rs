@@ -2,16 +2,14 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
-use std::ptr;
 
 use kvcore::api::{Client, Node, Op, Result, Settings};
 
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
-use crate::handles::Out;
 use crate::options::distkv_options;
-use crate::{bytes, guard, handles};
+use crate::{bytes, guard};
 
 /// Opens a store in a directory: a node in this process, and a client over it. Closing or freeing the client stops
 /// the node. Unless the listen address is set, the node serves only this OS user. Since API version 9.
@@ -27,11 +25,9 @@ pub extern "C" fn distkv_client_open_store(
     options: *const distkv_options,
     client: *mut *mut distkv_client,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(client, "client", ptr::null_mut())?;
+    guard::output(client, "client", &|| {
         let node = guard::wait(|| start_node(data_dir, options))?;
-        out.set(handles::give(distkv_client::owning(node)?));
-        Ok(())
+        distkv_client::owning(node)
     })
 }
 
@@ -67,11 +63,9 @@ pub extern "C" fn distkv_client_open_shared(
     options: *const distkv_options,
     client: *mut *mut distkv_client,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(client, "client", ptr::null_mut())?;
+    guard::output(client, "client", &|| {
         let opened = guard::wait(|| open_shared(data_dir, options))?;
-        out.set(handles::give(distkv_client::new(opened)?));
-        Ok(())
+        distkv_client::new(opened)
     })
 }
 

@@ -12,10 +12,10 @@ use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
-use crate::handles::{Out, Slot};
+use crate::handles::Slot;
 use crate::many::KEYS_TO_READ;
 use crate::options::distkv_options;
-use crate::{bytes, guard, handles};
+use crate::{bytes, guard, handles, unwind};
 
 /// One attempt of a strictly serializable transaction. It buffers writes until the commit, and its reads see
 /// them. Once it is committed or aborted, calls on it return DISTKV_CLOSED. May be used from any number of threads
@@ -33,14 +33,14 @@ impl distkv_transaction {
     }
 
     pub(crate) fn get(transaction: *const distkv_transaction) -> Result<Transaction> {
-        handles::look(transaction, "transaction", |transaction| transaction.attempt.get())
+        handles::with_ref(transaction, "transaction", |transaction| transaction.attempt.get())
     }
 
     /// The attempt, if the caller may end it.
     fn owned(&self) -> Result<Transaction> {
         if self.borrowed {
-            let why = "distkv_transact ends this transaction; return from the function instead";
-            return Err(Error::new(Kind::InvalidArgument, why));
+            let message = "distkv_transact ends this transaction; return from the function instead";
+            return Err(Error::new(Kind::InvalidArgument, message));
         }
         self.attempt.get()
     }
@@ -73,13 +73,13 @@ pub extern "C" fn distkv_transact(
     user_data: *mut c_void,
     options: *const distkv_options,
 ) -> *mut distkv_error {
-    let outcome = guard::catch(|| {
+    let outcome = unwind::catch(|| {
         let client = distkv_client::get(client)?;
-        let body = body.ok_or_else(|| handles::null("body"))?;
+        let body = body.ok_or_else(|| handles::null_argument("body"))?;
         let run = |attempt: &Transaction| -> Result<(), distkv_error> {
             let transaction =
                 distkv_transaction { borrowed: true, ..distkv_transaction::new(attempt.clone())? };
-            match handles::take_back(body(&raw const transaction, user_data)) {
+            match handles::from_raw(body(&raw const transaction, user_data)) {
                 Some(error) => Err(*error),
                 None => Ok(()),
             }
@@ -87,7 +87,7 @@ pub extern "C" fn distkv_transact(
         Ok(client.transact(run, distkv_options::for_plain_write(options)?))
     });
     let outcome = outcome.unwrap_or_else(|error| Err(error.into()));
-    outcome.map_or_else(handles::give, |()| ptr::null_mut())
+    outcome.map_or_else(handles::into_raw, |()| ptr::null_mut())
 }
 
 /// Begins the first attempt of a transaction whose retry loop the caller runs. End it with
@@ -104,12 +104,10 @@ pub extern "C" fn distkv_client_begin_transaction(
     options: *const distkv_options,
     transaction: *mut *mut distkv_transaction,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(transaction, "transaction", ptr::null_mut())?;
+    guard::output(transaction, "transaction", &|| {
         let client = distkv_client::get(client)?;
         let attempt = client.begin_transaction(distkv_options::for_plain_write(options)?)?;
-        out.set(handles::give(distkv_transaction::new(attempt)?));
-        Ok(())
+        distkv_transaction::new(attempt)
     })
 }
 
@@ -128,15 +126,8 @@ pub extern "C" fn distkv_transaction_get(
     found: *mut bool,
     value: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let found = Out::optional(found, false);
-        let value = Out::required(value, "value", ptr::null_mut())?;
-        if let Some(entry) = entry(guard::wait(|| get(transaction, key))?) {
-            found.set(true);
-            value.set(handles::give(distkv_bytes::read(entry)));
-        }
-        Ok(())
-    })
+    let read = || guard::wait(|| get(transaction, key)).map(entry);
+    guard::entry_output(found, value, ptr::null_mut(), read)
 }
 
 /// Asynchronous form of distkv_transaction_get, with the same arguments. Since API version 4.
@@ -173,10 +164,8 @@ pub extern "C" fn distkv_transaction_get_many(
     count: usize,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(values(guard::wait(|| get_many(transaction, keys, count))?)));
-        Ok(())
+    guard::output(answers, "answers", &|| {
+        Ok(values(guard::wait(|| get_many(transaction, keys, count))?))
     })
 }
 
@@ -218,11 +207,7 @@ pub extern "C" fn distkv_transaction_scan(
     options: *const distkv_options,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(pairs(guard::wait(|| scan(transaction, options))?)));
-        Ok(())
-    })
+    guard::output(answers, "answers", &|| Ok(pairs(guard::wait(|| scan(transaction, options))?)))
 }
 
 /// Asynchronous form of distkv_transaction_scan, with the same arguments. Since API version 4.
@@ -245,7 +230,7 @@ fn scan(
 
 fn pairs(found: Vec<(Bytes, Bytes)>) -> distkv_answers {
     let pairs = found.into_iter().map(|(key, value)| Ok(Pair { key, value, revision: 0 }));
-    distkv_answers::new(pairs.collect(), Answer::Found)
+    distkv_answers::new(pairs.collect(), Answer::Scanned)
 }
 
 /// Buffers a put until the commit. Does not block. Since API version 4.
@@ -277,7 +262,7 @@ pub extern "C" fn distkv_transaction_delete(
     write(transaction, |attempt| attempt.delete(bytes::copy(key, "key", KEY_BYTES)?))
 }
 
-/// Buffers something for the commit, which fails if this does.
+/// Buffers a write. If that fails, so does the commit.
 pub(crate) fn write(
     transaction: *const distkv_transaction,
     write: impl FnOnce(Transaction) -> Result<()>,
@@ -285,7 +270,7 @@ pub(crate) fn write(
     guard::call(|| {
         let attempt = distkv_transaction::get(transaction)?;
         // The core does not see a write whose arguments cannot be copied.
-        write(attempt.clone()).inspect_err(|error| attempt.fail(error.again()))
+        write(attempt.clone()).inspect_err(|error| attempt.fail(error.duplicate()))
     })
 }
 
@@ -300,7 +285,7 @@ pub extern "C" fn distkv_transaction_commit(
     transaction: *const distkv_transaction,
     next: *mut *mut distkv_transaction,
 ) -> *mut distkv_error {
-    end(next, || commit(transaction))
+    guard::nullable_output(next, "next", &|| next_attempt(guard::wait(|| commit(transaction))?))
 }
 
 /// Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes. Since
@@ -315,7 +300,9 @@ pub extern "C" fn distkv_transaction_commit_async(
 }
 
 fn commit(transaction: *const distkv_transaction) -> Result<Op<Option<Transaction>>> {
-    handles::look(transaction, "transaction", |transaction| Ok(transaction.owned()?.finish(true)))
+    handles::with_ref(transaction, "transaction", |transaction| {
+        Ok(transaction.owned()?.finish(true))
+    })
 }
 
 /// Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were
@@ -330,7 +317,7 @@ pub extern "C" fn distkv_transaction_abort(
     transaction: *const distkv_transaction,
     next: *mut *mut distkv_transaction,
 ) -> *mut distkv_error {
-    end(next, || abort(transaction))
+    guard::nullable_output(next, "next", &|| next_attempt(guard::wait(|| abort(transaction))?))
 }
 
 /// Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes. Since
@@ -345,18 +332,21 @@ pub extern "C" fn distkv_transaction_abort_async(
 }
 
 fn abort(transaction: *const distkv_transaction) -> Result<Op<Option<Transaction>>> {
-    handles::look(transaction, "transaction", |transaction| Ok(transaction.owned()?.abort()))
+    handles::with_ref(transaction, "transaction", |transaction| Ok(transaction.owned()?.abort()))
 }
 
-fn end(
+/// Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
+/// is complete. Since API version 4.
+///
+/// @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+/// Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_transaction(
+    future: *const distkv_future,
     next: *mut *mut distkv_transaction,
-    start: impl FnOnce() -> Result<Op<Option<Transaction>>>,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(next, "next", ptr::null_mut())?;
-        out.set(next_attempt(guard::wait(start)?)?.map_or(ptr::null_mut(), handles::give));
-        Ok(())
-    })
+    guard::nullable_output(next, "next", &|| distkv_future::take(future))
 }
 
 fn next_attempt(next: Option<Transaction>) -> Result<Option<distkv_transaction>> {
@@ -368,9 +358,5 @@ fn next_attempt(next: Option<Transaction>) -> Result<Option<distkv_transaction>>
 /// version 4.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_transaction_free(transaction: *mut distkv_transaction) {
-    guard::answer((), || {
-        if let Some(transaction) = handles::take_back(transaction) {
-            transaction.attempt.end(|_| Ok(()));
-        }
-    });
+    handles::free(transaction, |transaction| transaction.attempt.destroy(|_| Ok(())));
 }

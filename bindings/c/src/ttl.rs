@@ -12,7 +12,7 @@ use crate::error::distkv_error;
 use crate::future::distkv_future;
 use crate::handles::Out;
 use crate::many::{self, distkv_batch};
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options};
 use crate::transaction::{self, distkv_transaction};
 use crate::{bytes, guard};
 
@@ -29,10 +29,7 @@ pub extern "C" fn distkv_options_set_ttl_ms(
     options: *mut distkv_options,
     ttl_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.ttl = Some(Duration::from_millis(ttl_ms));
-        Ok(())
-    })
+    assign(options, |options| options.ttl = Some(Duration::from_millis(ttl_ms)))
 }
 
 /// Like distkv_batch_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Only
@@ -73,10 +70,7 @@ pub extern "C" fn distkv_options_set_keep_ttl(
     options: *mut distkv_options,
     keep_ttl: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.keep_ttl = Some(keep_ttl);
-        Ok(())
-    })
+    assign(options, |options| options.keep_ttl = Some(keep_ttl))
 }
 
 /// Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch. Since
@@ -119,11 +113,7 @@ pub extern "C" fn distkv_transaction_increment(
     options: *const distkv_options,
     value: *mut i64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(value, 0);
-        out.set(guard::wait(|| increment(transaction, key, by, options))?);
-        Ok(())
-    })
+    guard::scalar_output(value, || guard::wait(|| increment(transaction, key, by, options)))
 }
 
 /// Asynchronous form of distkv_transaction_increment. It must complete before the commit. Since API version 10.
@@ -148,7 +138,7 @@ fn increment(
     let attempt = distkv_transaction::get(transaction)?;
     bytes::copy(key, "key", KEY_BYTES)
         .and_then(|key| Ok(attempt.increment(key, by, distkv_options::ttl_options(options)?)))
-        .inspect_err(|error| attempt.fail(error.again()))
+        .inspect_err(|error| attempt.fail(error.duplicate()))
 }
 
 pub(crate) fn put_expiring(
@@ -262,11 +252,7 @@ pub extern "C" fn distkv_client_set_ttl(
     options: *const distkv_options,
     existed: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(guard::wait(|| set_ttl(client, key, Some(ttl_ms), options))?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || guard::wait(|| set_ttl(client, key, Some(ttl_ms), options)))
 }
 
 /// Asynchronous form of distkv_client_set_ttl, with the same arguments. Since API version 5.
@@ -293,11 +279,7 @@ pub extern "C" fn distkv_client_clear_ttl(
     options: *const distkv_options,
     existed: *mut bool,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(existed, false);
-        out.set(guard::wait(|| set_ttl(client, key, None, options))?);
-        Ok(())
-    })
+    guard::scalar_output(existed, || guard::wait(|| set_ttl(client, key, None, options)))
 }
 
 /// Asynchronous form of distkv_client_clear_ttl, with the same arguments. Since API version 5.

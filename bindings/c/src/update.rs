@@ -10,13 +10,13 @@ use crate::bytes::{self, distkv_slice};
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::{distkv_callback, distkv_future};
-use crate::handles::{Out, UserData};
+use crate::handles::UserData;
 use crate::options::distkv_options;
-use crate::{guard, handles};
+use crate::{guard, handles, unwind};
 
 /// The context passed to a distkv_change callback. Owned by the library and valid until the callback returns.
 pub struct distkv_update {
-    made: Result<Option<Bytes>>,
+    new_value: Result<Option<Bytes>>,
 }
 
 /// Computes a key's new value and sets it with distkv_update_put; without that call nothing is written. It may
@@ -38,12 +38,12 @@ pub type distkv_change = Option<
 /// @param value 0 bytes to 8 MiB. Copied.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_update_put(update: *mut distkv_update, value: distkv_slice) {
-    guard::answer((), || {
-        let put = handles::change(update, "update", |update| {
-            update.made = bytes::copy(value, "value", VALUE_BYTES).map(Some);
+    unwind::catch_or((), || {
+        let put = handles::with_mut(update, "update", |update| {
+            update.new_value = bytes::copy(value, "value", VALUE_BYTES).map(Some);
             Ok(())
         });
-        // Without an update there is nothing to refuse.
+        // A null `update` has nowhere to store the error.
         drop(put);
     });
 }
@@ -69,20 +69,15 @@ pub extern "C" fn distkv_client_update(
     options: *const distkv_options,
     revision: *mut u64,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::optional(revision, 0);
+    guard::scalar_output(revision, || {
         let client = distkv_client::get(client)?;
         let key = bytes::copy(key, "key", KEY_BYTES)?;
-        let change = change.ok_or_else(|| handles::null("change"))?;
-        let make = |found| make(change, found, user_data);
-        let updated = client.update_here_with(
-            key,
-            make,
-            distkv_options::ttl_options(options)?,
-            distkv_options::for_call(options),
-        )?;
-        out.set(updated.unwrap_or(0));
-        Ok(())
+        let change = change.ok_or_else(|| handles::null_argument("change"))?;
+        let compute = |found| compute_value(change, found, user_data);
+        let ttl = distkv_options::ttl_options(options)?;
+        let updated =
+            client.update_here_with(key, compute, ttl, distkv_options::for_call(options))?;
+        Ok(updated.unwrap_or(0))
     })
 }
 
@@ -103,36 +98,32 @@ pub extern "C" fn distkv_client_update_async(
     user_data: *mut c_void,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    // First of all, so that it is released whatever follows.
-    let held = Held { user_data: UserData::new(user_data), release };
+    // Created first, so that every path releases `user_data`.
+    let context = UserDataGuard { user_data: UserData::new(user_data), release };
     let start = move || {
         let client = distkv_client::get(client)?;
         let key = bytes::copy(key, "key", KEY_BYTES)?;
-        let change = change.ok_or_else(|| handles::null("change"))?;
-        let make = move |found| make(change, found, held.get());
-        Ok(client.update_apart_with(
-            key,
-            make,
-            distkv_options::ttl_options(options)?,
-            distkv_options::for_call(options),
-        ))
+        let change = change.ok_or_else(|| handles::null_argument("change"))?;
+        let compute = move |found| compute_value(change, found, context.get());
+        let ttl = distkv_options::ttl_options(options)?;
+        Ok(client.update_apart_with(key, compute, ttl, distkv_options::for_call(options)))
     };
     distkv_future::begin(start, |revision| Ok(revision.unwrap_or(0)))
 }
 
-/// What a function is called with, until it is released.
-struct Held {
+/// Releases a callback's `user_data` on drop.
+struct UserDataGuard {
     user_data: UserData,
     release: distkv_callback,
 }
 
-impl Held {
+impl UserDataGuard {
     fn get(&self) -> *mut c_void {
         self.user_data.get()
     }
 }
 
-impl Drop for Held {
+impl Drop for UserDataGuard {
     fn drop(&mut self) {
         if let Some(release) = self.release {
             release(self.get());
@@ -140,15 +131,15 @@ impl Drop for Held {
     }
 }
 
-/// Has a function make a new value of the one that was found.
-fn make(
+/// Calls `change` with the current entry, and returns the new value.
+fn compute_value(
     change: extern "C" fn(*mut distkv_update, bool, distkv_slice, *mut c_void),
     found: Option<Entry>,
     user_data: *mut c_void,
 ) -> Result<Option<Bytes>> {
     let value =
-        found.as_ref().map_or(distkv_slice::nothing(), |entry| distkv_slice::lent(&entry.value));
-    let mut update = distkv_update { made: Ok(None) };
+        found.as_ref().map_or(distkv_slice::empty(), |entry| distkv_slice::borrowed(&entry.value));
+    let mut update = distkv_update { new_value: Ok(None) };
     change(&raw mut update, found.is_some(), value, user_data);
-    update.made
+    update.new_value
 }

@@ -20,12 +20,12 @@ pub extern "C" fn distkv_version() -> *const c_char {
 }
 
 /// Refuses a program compiled against an ABI that this library does not have.
-pub(crate) fn check(asked: u32) -> Result<()> {
-    if (1..=DISTKV_API_VERSION).contains(&asked) {
+pub(crate) fn check(requested: u32) -> Result<()> {
+    if (1..=DISTKV_API_VERSION).contains(&requested) {
         return Ok(());
     }
     Err(Error::new(Kind::Unsupported, "the program needs another version of the library")
-        .with("asked", asked)
+        .with("asked", requested)
         .with("supported", DISTKV_API_VERSION)
         .with("library", env!("CARGO_PKG_VERSION")))
 }
@@ -37,13 +37,13 @@ mod tests {
     #[test]
     fn only_versions_that_exist_are_accepted() {
         assert!((1..=DISTKV_API_VERSION).all(|version| check(version).is_ok()));
-        for wrong in [0, DISTKV_API_VERSION + 1, u32::MAX] {
-            assert_eq!(check(wrong).unwrap_err().kind(), Kind::Unsupported);
+        for invalid in [0, DISTKV_API_VERSION + 1, u32::MAX] {
+            assert_eq!(check(invalid).unwrap_err().kind(), Kind::Unsupported);
         }
     }
 
     #[test]
-    fn the_library_has_the_version_of_its_core() {
+    fn library_version_matches_the_core() {
         assert_eq!(env!("CARGO_PKG_VERSION"), kvcore::api::VERSION);
     }
 }

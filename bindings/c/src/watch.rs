@@ -1,7 +1,6 @@
 //! `distkv_watch`: exports to open a watch and take its events.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
-use std::ptr;
 use std::time::Duration;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
@@ -12,8 +11,8 @@ use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::event::distkv_event;
 use crate::future::{self, distkv_future};
-use crate::handles::{Out, Slot};
-use crate::options::{distkv_options, set};
+use crate::handles::Slot;
+use crate::options::{assign, distkv_options, set};
 use crate::{bytes, guard, handles};
 
 /// The changes of a key or prefix, in order per key. It reconnects by itself. May be used from any number of threads
@@ -26,20 +25,8 @@ impl distkv_watch {
     }
 
     fn get(watch: *const distkv_watch) -> Result<Watch> {
-        handles::look(watch, "watch", |watch| watch.0.get())
+        handles::with_ref(watch, "watch", |watch| watch.0.get())
     }
-}
-
-/// Runs an export whose output is a watch.
-pub(crate) fn output(
-    watch: *mut *mut distkv_watch,
-    open: &dyn Fn() -> Result<distkv_watch>,
-) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(watch, "watch", ptr::null_mut())?;
-        out.set(handles::give(open()?));
-        Ok(())
-    })
 }
 
 /// Watch: the one key to watch (copied, 1 byte to 16 KiB). A watch needs either this or distkv_options_set_prefix.
@@ -66,10 +53,7 @@ pub extern "C" fn distkv_options_set_initial(
     options: *mut distkv_options,
     initial: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.watch.initial = initial;
-        Ok(())
-    })
+    assign(options, |options| options.watch.initial = initial)
 }
 
 /// Watch: deliver one extra event (distkv_event_synced) when the watch has caught up with the state at its start.
@@ -81,10 +65,7 @@ pub extern "C" fn distkv_options_set_mark_synced(
     options: *mut distkv_options,
     mark_synced: bool,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.watch.mark_synced = mark_synced;
-        Ok(())
-    })
+    assign(options, |options| options.watch.mark_synced = mark_synced)
 }
 
 /// Watch: resume after this cursor (copied), from distkv_event_cursor or distkv_watch_cursor of a watch on the same
@@ -118,7 +99,7 @@ pub extern "C" fn distkv_client_watch(
     options: *const distkv_options,
     watch: *mut *mut distkv_watch,
 ) -> *mut distkv_error {
-    output(watch, &|| distkv_watch::new(guard::wait(|| open(client, options))?))
+    guard::output(watch, "watch", &|| distkv_watch::new(guard::wait(|| open(client, options))?))
 }
 
 /// Asynchronous form of distkv_client_watch, with the same arguments. Since API version 5.
@@ -146,7 +127,7 @@ pub extern "C" fn distkv_future_get_watch(
     future: *const distkv_future,
     watch: *mut *mut distkv_watch,
 ) -> *mut distkv_error {
-    output(watch, &|| distkv_future::take(future))
+    guard::output(watch, "watch", &|| distkv_future::take(future))
 }
 
 /// Takes the next event of a watch, and blocks until there is one. Since API version 5.
@@ -195,12 +176,8 @@ fn next(
     event: *mut *mut distkv_event,
     take: &dyn Fn(&Watch) -> Result<Option<Event>>,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(event, "event", ptr::null_mut())?;
-        if let Some(event) = take(&distkv_watch::get(watch)?)? {
-            out.set(handles::give(distkv_event::new(event)));
-        }
-        Ok(())
+    guard::nullable_output(event, "event", &|| {
+        Ok(take(&distkv_watch::get(watch)?)?.map(distkv_event::new))
     })
 }
 
@@ -223,11 +200,7 @@ pub extern "C" fn distkv_watch_cursor(
     watch: *const distkv_watch,
     cursor: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let out = Out::required(cursor, "cursor", ptr::null_mut())?;
-        out.set(handles::give(distkv_bytes::new(distkv_watch::get(watch)?.cursor().into())));
-        Ok(())
-    })
+    guard::bytes_output(cursor, "cursor", || Ok(distkv_watch::get(watch)?.cursor()))
 }
 
 /// Closes a watch, and wakes the threads and futures that wait for it; distkv_watch_next then returns DISTKV_CLOSED.
@@ -244,11 +217,7 @@ pub extern "C" fn distkv_watch_close(watch: *const distkv_watch) -> *mut distkv_
 /// watch opened before a fork, in the child. No other thread may be using the handle. Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_watch_free(watch: *mut distkv_watch) {
-    guard::answer((), || {
-        if let Some(watch) = handles::take_back(watch) {
-            watch.0.end(close);
-        }
-    });
+    handles::free(watch, |watch| watch.0.destroy(close));
 }
 
 fn close(watch: Watch) -> Result<()> {

@@ -10,25 +10,25 @@ use std::{ptr, thread};
 use kvcore::api::limits::{KEY_BYTES, READ_KEYS};
 use kvcore::api::{Error, JobOutcome, Kind, Result, Worker, may_wait};
 
-use crate::bytes::{Array, distkv_slice};
+use crate::bytes::{ArrayLimits, distkv_slice};
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::handles::UserData;
 use crate::job::distkv_job;
 use crate::options::distkv_options;
-use crate::{guard, handles};
+use crate::{guard, handles, unwind};
 
-/// The core has lower limits, and explains them.
-const QUEUES: Array = Array {
+/// The core enforces lower limits, with more specific errors.
+const QUEUES: ArrayLimits = ArrayLimits {
     name: "queues",
-    one: "queue",
-    most: READ_KEYS,
-    bytes: KEY_BYTES,
-    bytes_in_all: READ_KEYS * KEY_BYTES,
+    element_name: "queue",
+    max_len: READ_KEYS,
+    max_element_bytes: KEY_BYTES,
+    max_total_bytes: READ_KEYS * KEY_BYTES,
 };
 /// A signal handler may not take locks, so a stop is only a flag, which is read this often and around each job.
 const STOP_POLL: Duration = Duration::from_millis(50);
-/// What C programs expect of a thread on Linux. Rust's default is 2 MiB.
+/// The stack size that C programs expect on Linux. Rust's default is 2 MiB.
 const STACK_BYTES: usize = 8 << 20;
 
 /// Runs handlers for the jobs of queues until it is stopped. It needs no client until it runs, so it can be created
@@ -65,7 +65,7 @@ pub type distkv_worker_handler =
 /// Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe. Since API version 13.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_new() -> *mut distkv_worker {
-    guard::answer(ptr::null_mut(), || handles::give(distkv_worker(Arc::default())))
+    unwind::catch_or(ptr::null_mut(), || handles::into_raw(distkv_worker(Arc::default())))
 }
 
 /// Calls a handler for each job of the queues, which take turns. Failed jobs are retried with backoff, and outages of
@@ -94,17 +94,17 @@ pub extern "C" fn distkv_worker_run(
 ) -> *mut distkv_error {
     guard::call(|| {
         may_wait()?;
-        let stop = handles::look(worker, "worker", |worker| Ok(worker.0.clone()))?;
-        let handler = handler.ok_or_else(|| handles::null("handler"))?;
+        let stop = handles::with_ref(worker, "worker", |worker| Ok(worker.0.clone()))?;
+        let handler = handler.ok_or_else(|| handles::null_argument("handler"))?;
         let options = distkv_options::for_worker(options);
         let worker = distkv_client::get(client)?.worker(&QUEUES.copy(queues, count)?, options)?;
         let mut threads = Vec::new();
         // The threads use `user_data`, so they are joined even after a panic.
-        let stopped = guard::catch(|| {
+        let stopped = unwind::catch(|| {
             for _ in 0..options.concurrency {
                 let (worker, stop, data) = (worker.clone(), stop.clone(), UserData::new(user_data));
                 threads.push(spawn(move || {
-                    guard::catch(|| serve(&worker, &stop, |job| handler(job, data.get())))
+                    unwind::catch(|| serve(&worker, &stop, |job| handler(job, data.get())))
                         .inspect_err(|_| worker.stop())
                 })?);
             }
@@ -141,8 +141,8 @@ fn serve(
             worker.finish(&job, JobOutcome::Released);
             break;
         }
-        let lent = distkv_job::new(job.clone())?;
-        let outcome = match handles::take_back(handler(&raw const lent)) {
+        let handle = distkv_job::new(job.clone())?;
+        let outcome = match handles::from_raw(handler(&raw const handle)) {
             // The handler may have returned early.
             _ if stop.now.load(Ordering::Acquire) => JobOutcome::Released,
             None => JobOutcome::Done,
@@ -173,7 +173,7 @@ pub extern "C" fn distkv_worker_stop_now(worker: *const distkv_worker) {
 }
 
 fn request(worker: *const distkv_worker, flag: fn(&StopFlags) -> &AtomicBool) {
-    handles::look_if_any(worker, |worker| {
+    handles::with_optional(worker, |worker| {
         if let Some(worker) = worker {
             flag(&worker.0).store(true, Ordering::Release);
         }
@@ -183,5 +183,5 @@ fn request(worker: *const distkv_worker, flag: fn(&StopFlags) -> &AtomicBool) {
 /// Frees a worker. NULL does nothing. No other thread or signal handler may be using it. Since API version 13.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_free(worker: *mut distkv_worker) {
-    guard::answer((), || drop(handles::take_back(worker)));
+    handles::free(worker, drop);
 }

@@ -6,13 +6,11 @@ use std::time::Duration;
 use kvcore::api::WorkerOptions;
 
 use crate::error::distkv_error;
-use crate::handles;
-use crate::options::{distkv_options, set};
+use crate::options::{assign, distkv_options, get_or_default};
 
 impl distkv_options {
     pub(crate) fn for_worker(options: *const distkv_options) -> WorkerOptions {
-        handles::look_if_any(options, |options| {
-            let Some(options) = options else { return WorkerOptions::default() };
+        get_or_default(options, |options| {
             let mut worker = options.worker;
             worker.ttl = options.ttl.unwrap_or(worker.ttl);
             worker
@@ -29,10 +27,9 @@ pub extern "C" fn distkv_options_set_backoff_ms(
     options: *mut distkv_options,
     backoff_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
+    assign(options, |options| {
         options.worker.backoff = Duration::from_millis(backoff_ms);
         options.claim.backoff = options.worker.backoff;
-        Ok(())
     })
 }
 
@@ -44,10 +41,9 @@ pub extern "C" fn distkv_options_set_max_backoff_ms(
     options: *mut distkv_options,
     max_backoff_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
+    assign(options, |options| {
         options.worker.max_backoff = Duration::from_millis(max_backoff_ms);
         options.claim.max_backoff = options.worker.max_backoff;
-        Ok(())
     })
 }
 
@@ -59,10 +55,7 @@ pub extern "C" fn distkv_options_set_concurrency(
     options: *mut distkv_options,
     concurrency: u32,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.worker.concurrency = concurrency;
-        Ok(())
-    })
+    assign(options, |options| options.worker.concurrency = concurrency)
 }
 
 /// Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes. Since API version 13.
@@ -73,10 +66,7 @@ pub extern "C" fn distkv_options_set_time_limit_ms(
     options: *mut distkv_options,
     time_limit_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.worker.time_limit = Duration::from_millis(time_limit_ms);
-        Ok(())
-    })
+    assign(options, |options| options.worker.time_limit = Duration::from_millis(time_limit_ms))
 }
 
 /// Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s. Since API
@@ -88,8 +78,5 @@ pub extern "C" fn distkv_options_set_stop_timeout_ms(
     options: *mut distkv_options,
     stop_timeout_ms: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.worker.stop_timeout = Duration::from_millis(stop_timeout_ms);
-        Ok(())
-    })
+    assign(options, |options| options.worker.stop_timeout = Duration::from_millis(stop_timeout_ms))
 }

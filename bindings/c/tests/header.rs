@@ -1,5 +1,5 @@
-//! The committed header against what it must say.
-#![allow(clippy::unwrap_used, reason = "a test may end so, and its helpers too")]
+//! Checks the committed header against the core and the symbol list.
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,8 +11,8 @@ fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
 }
 
-/// What constants begin with that are choices, and not errors.
-const CHOICES: [&str; 4] =
+/// Prefixes of the constants that are not error codes.
+const OPTION_PREFIXES: [&str; 4] =
     ["DISTKV_ACCESS_", "DISTKV_LOG_", "DISTKV_CONSISTENCY_", "DISTKV_PREFER_"];
 
 /// `InvalidArgument` becomes `DISTKV_INVALID_ARGUMENT`.
@@ -28,14 +28,14 @@ fn constant(kind: &str) -> String {
 }
 
 #[test]
-fn error_codes_are_those_of_the_core() {
+fn error_codes_match_the_core() {
     let header = read("../../include/distkv.h");
     let defined: BTreeSet<(String, u32)> = header
         .lines()
         .filter_map(|line| line.strip_prefix("#define ")?.split_once(' '))
         .filter_map(|(name, value)| Some((name.to_owned(), value.parse().ok()?)))
         .filter(|(name, _)| name != "DISTKV_API_VERSION")
-        .filter(|(name, _)| !CHOICES.iter().any(|choice| name.starts_with(choice)))
+        .filter(|(name, _)| !OPTION_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
         .collect();
     let mut expected: BTreeSet<_> =
         Kind::ALL.iter().map(|kind| (constant(kind.name()), kind.code())).collect();
@@ -44,18 +44,18 @@ fn error_codes_are_those_of_the_core() {
 }
 
 #[test]
-fn ways_to_read_have_the_numbers_of_the_core() {
+fn consistency_levels_match_the_core() {
     let header = read("../../include/distkv.h");
-    for way in [Consistency::Linearizable, Consistency::Lease, Consistency::Stale] {
-        let name = format!("{way:?}").to_ascii_uppercase();
-        let line = format!("#define DISTKV_CONSISTENCY_{name} {}", way.number());
+    for level in [Consistency::Linearizable, Consistency::Lease, Consistency::Stale] {
+        let name = format!("{level:?}").to_ascii_uppercase();
+        let line = format!("#define DISTKV_CONSISTENCY_{name} {}", level.number());
         assert!(header.lines().any(|found| found == line), "no `{line}`");
     }
 }
 
 #[test]
-fn what_the_header_declares_is_what_the_library_exports() {
-    // Declarations are what is left without comments and macros.
+fn declarations_match_exported_symbols() {
+    // Strip comments and macros.
     let header = read("../../include/distkv.h").replace("\\\n", "");
     let code: Vec<&str> = header
         .split("/**")
@@ -74,11 +74,11 @@ fn what_the_header_declares_is_what_the_library_exports() {
     assert_eq!(declared, listed);
 }
 
-/// What the documentation of a function leaves to another one's.
-const LIKE_ANOTHER: &str = "@return As distkv_";
+/// Refers to another function's documentation.
+const CROSS_REFERENCE: &str = "@return As distkv_";
 
 #[test]
-fn every_function_says_what_threads_may_do_and_how_it_fails() {
+fn every_function_documents_thread_safety_and_errors() {
     let header = read("../../include/distkv.h");
     let mut functions = 0;
     for part in header.split("/**\n").skip(1) {
@@ -89,10 +89,10 @@ fn every_function_says_what_threads_may_do_and_how_it_fails() {
             continue;
         }
         functions += 1;
-        let told = comment.contains("hread") || comment.contains(LIKE_ANOTHER);
-        assert!(told, "nothing about threads: {code}");
+        let documented = comment.contains("hread") || comment.contains(CROSS_REFERENCE);
+        assert!(documented, "thread safety is undocumented: {code}");
         let fails = code.starts_with("distkv_error *");
-        assert!(!fails || comment.contains("@return"), "nothing about failures: {code}");
+        assert!(!fails || comment.contains("@return"), "errors are undocumented: {code}");
     }
     assert_eq!(functions, read("symbols.txt").lines().count());
 }

@@ -36,13 +36,13 @@ pub(crate) fn wait_for<T>(
         return Some(result);
     }
     let unpark = Arc::new(Unpark { thread: thread::current(), woken: false.into() });
-    let (waker, begun) = (Waker::from(unpark.clone()), Instant::now());
+    let (waker, started) = (Waker::from(unpark.clone()), Instant::now());
     loop {
         if let Poll::Ready(result) = Pin::new(&mut *future).poll(&mut Context::from_waker(&waker)) {
             return Some(result);
         }
         while !unpark.woken.swap(false, Ordering::Acquire) {
-            thread::park_timeout(timeout.checked_sub(begun.elapsed())?);
+            thread::park_timeout(timeout.checked_sub(started.elapsed())?);
         }
     }
 }

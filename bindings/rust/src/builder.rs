@@ -72,7 +72,7 @@ impl Builder {
         self.set("listen", address.to_string())
     }
 
-    /// Gives others this `HOST:PORT` for the node. Default: the address that it listens on.
+    /// Advertises this `HOST:PORT` to members and clients. Default: the listen address.
     pub fn advertise(self, address: impl ToString) -> Builder {
         self.set("advertise", address.to_string())
     }
@@ -87,12 +87,12 @@ impl Builder {
         self.set("bootstrap_expect", nodes)
     }
 
-    /// Says that the disk ends with the instance. Closing then moves the node's replicas to other members.
+    /// Declares that the disk does not outlive the instance. Closing then moves the node's replicas to other members.
     pub fn ephemeral(self, ephemeral: bool) -> Builder {
         self.set("ephemeral", ephemeral)
     }
 
-    /// Answers lease reads from this node's replicas, also as a follower. Writes then wait for this node.
+    /// Serves lease reads from this node's replicas, also as a follower. Writes then wait for this node.
     pub fn local_reads(self, local_reads: bool) -> Builder {
         self.set("local_reads", local_reads)
     }
@@ -115,8 +115,8 @@ impl Builder {
     pub fn open(self) -> Pending<Db> {
         Pending(Lazy::new(async move |()| {
             let options = self.settings(SettingScope::Node)?.store_config()?;
-            let own = |node: Node| Ok(Db::new(node.client()?, Some(node), None));
-            Starting { op: run(Node::start_with(options)), own }.finish().await
+            let into_db = |node: Node| Ok(Db::new(node.client()?, Some(node), None));
+            Starting { op: run(Node::start_with(options)), into_db }.finish().await
         }))
     }
 
@@ -125,7 +125,7 @@ impl Builder {
     pub fn open_shared(self) -> Pending<Db> {
         Pending(Lazy::new(async move |()| {
             let op = self.settings(SettingScope::Node)?.open_shared();
-            Starting { op: run(op), own: own_client }.finish().await
+            Starting { op: run(op), into_db: db_from_client }.finish().await
         }))
     }
 
@@ -134,7 +134,7 @@ impl Builder {
         let location = location.as_ref().to_owned();
         Pending(Lazy::new(async move |()| {
             let op = self.settings(SettingScope::Client)?.connect(&location);
-            Starting { op: run(op), own: own_client }.finish().await
+            Starting { op: run(op), into_db: db_from_client }.finish().await
         }))
     }
 
@@ -145,7 +145,7 @@ impl Builder {
     }
 }
 
-fn own_client(client: Client) -> Result<Db> {
+fn db_from_client(client: Client) -> Result<Db> {
     Ok(Db::new(client, None, None))
 }
 
@@ -153,18 +153,18 @@ fn own_client(client: Client) -> Result<Db> {
 /// returned its replicas before the process exits.
 struct Starting<T: Send + 'static> {
     op: Scoped<T>,
-    own: fn(T) -> Result<Db>,
+    into_db: fn(T) -> Result<Db>,
 }
 
 impl<T: Send + 'static> Starting<T> {
     async fn finish(mut self) -> Result<Db> {
-        (&mut self.op).await.and_then(self.own)
+        (&mut self.op).await.and_then(self.into_db)
     }
 }
 
 impl<T: Send + 'static> Drop for Starting<T> {
     fn drop(&mut self) {
-        drop(self.op.stop().map(self.own));
+        drop(self.op.stop().map(self.into_db));
     }
 }
 

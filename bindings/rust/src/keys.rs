@@ -77,8 +77,8 @@ impl Db {
         }))
     }
 
-    /// Atomically replaces a value with what `change` makes of it, and returns the new revision. If `change` returns
-    /// `None` or fails, the key stays as it is. It runs again when another writer comes first, until the timeout.
+    /// Atomically replaces a value with the result of `change`, and returns the new revision. If `change` returns
+    /// `None` or fails, the key is unchanged. `change` runs again after a conflict, until the timeout.
     ///
     /// Without an option of [`Update`] for its expiry, the key becomes permanent, with a warning if it was not.
     ///

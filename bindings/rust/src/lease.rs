@@ -45,12 +45,12 @@ impl Db {
 }
 
 impl Lease {
-    /// Its id, with which other processes can use it.
+    /// The lease's id, which other processes can use too.
     pub fn id(&self) -> LeaseId {
         self.lease.id()
     }
 
-    /// Its TTL.
+    /// The lease's TTL.
     pub fn ttl(&self) -> Duration {
         self.lease.ttl()
     }

@@ -53,7 +53,7 @@
 //!
 //! Calls retry through failovers until their timeout, 5 s by default, and those retries never apply a write twice. After
 //! an [`Error`], [`Kind::retryable`] says whether another call may succeed, and [`Kind::maybe_applied`] whether the write may
-//! have happened all the same. A failed condition is [`Kind::Conflict`]. Log an error with `{:?}` to include its kind.
+//! still have been applied. A failed condition is [`Kind::Conflict`]. Log an error with `{:?}` to include its kind.
 //!
 //! # Features
 //!

@@ -83,7 +83,7 @@ impl Db {
             let results = run(db.raw().batch_with(puts?, expiry.resolve()?, by_partition, call));
             let revision = |changed: Result<_>| match changed? {
                 Changed::Put { revision } => Ok(revision),
-                Changed::Deleted { .. } => Err(Error::internal("a put was answered as a delete")),
+                Changed::Deleted { .. } => Err(Error::internal("a put returned a delete result")),
             };
             Ok(results.await?.into_iter().map(revision).collect())
         }))

@@ -41,7 +41,7 @@ impl Node {
         self.node.id()
     }
 
-    /// The id of its cluster.
+    /// The cluster's id.
     pub fn cluster(&self) -> ClusterId {
         self.node.cluster()
     }
@@ -51,7 +51,7 @@ impl Node {
         self.node.address()
     }
 
-    /// Where it serves metrics and probes, if it has the setting `http_listen`.
+    /// The address of the metrics and probe endpoints, if `http_listen` is set.
     pub fn http_address(&self) -> Option<String> {
         self.node.http_address()
     }
@@ -61,7 +61,7 @@ impl Node {
         Ok(Db::new(self.node.client()?, None, Some(self.owner.clone())))
     }
 
-    /// Its metrics in the Prometheus text format.
+    /// The node's metrics in the Prometheus text format.
     pub fn metrics(&self) -> Pending<String> {
         self.forward(api::Node::metrics)
     }

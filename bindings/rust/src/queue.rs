@@ -178,12 +178,12 @@ impl Job {
         self.job.queue()
     }
 
-    /// Its id, which is the same in every attempt.
+    /// The job's id, which is the same in every attempt.
     pub fn id(&self) -> String {
         self.job.id()
     }
 
-    /// Its value.
+    /// The job's payload.
     pub fn value(&self) -> &Bytes {
         self.job.value()
     }

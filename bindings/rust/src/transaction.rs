@@ -159,7 +159,7 @@ impl Transaction {
         write: impl FnOnce(&api::Transaction, O) -> Result<T> + Send + 'static,
     ) -> Lazy<'static, T, O> {
         Lazy::on(&self.0, |tx, options| {
-            std::future::ready(write(&tx, options).inspect_err(|error| tx.fail(error.again())))
+            std::future::ready(write(&tx, options).inspect_err(|error| tx.fail(error.duplicate())))
         })
     }
 }

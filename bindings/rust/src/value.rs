@@ -2,12 +2,12 @@
 
 use kvcore::api::{Bytes, Result};
 
-/// What can be stored as a value: text, bytes, or with the feature `serde` a `Json`. Implement it for another encoding.
+/// A storable value: text, bytes, or with the feature `serde` a `Json`. Implement it for another encoding.
 pub trait IntoValue {
     /// The stored form.
     ///
     /// # Errors
-    /// Any, which fails the call that was given the value.
+    /// An error fails the call that was given the value.
     fn into_value(self) -> Result<Bytes>;
 }
 

@@ -4,7 +4,7 @@ use kvcore::api;
 
 use crate::record::Export;
 
-/// What a grant allows on its keys.
+/// The operations that a grant allows.
 #[derive(Clone, Copy, Debug, uniffi::Enum)]
 pub enum Permission {
     /// Gets and scans.

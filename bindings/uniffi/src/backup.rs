@@ -9,7 +9,7 @@ use crate::call::{Cancel, call_unless_cancelled};
 use crate::calls::BackupInfo;
 use crate::client::ClientHandle;
 use crate::error::CallError;
-use crate::number::{given, given_if_any, time_if_any};
+use crate::number::{narrow, narrow_optional, optional_time};
 use crate::record::Export;
 
 #[uniffi::export]
@@ -25,8 +25,8 @@ impl ClientHandle {
     ) -> Result<BackupInfo, CallError> {
         let start = || {
             let mut options = BackupOptions::default();
-            options.rate = given_if_any("rate", rate)?.unwrap_or(options.rate);
-            options.timeout = time_if_any("timeout", timeout_ms)?;
+            options.rate = narrow_optional("rate", rate)?.unwrap_or(options.rate);
+            options.timeout = optional_time("timeout", timeout_ms)?;
             Ok(self.client.backup(PathBuf::from(path), options))
         };
         Ok(call_unless_cancelled(cancel, start).await?.export())
@@ -43,8 +43,8 @@ impl ClientHandle {
     ) -> Result<BackupInfo, CallError> {
         let start = || {
             let mut options = RestoreOptions::default();
-            options.revision_floor = given("revision_floor", revision_floor)?;
-            options.timeout = time_if_any("timeout", timeout_ms)?;
+            options.revision_floor = narrow("revision_floor", revision_floor)?;
+            options.timeout = optional_time("timeout", timeout_ms)?;
             Ok(self.client.restore(path.into(), options))
         };
         Ok(call_unless_cancelled(cancel, start).await?.export())
@@ -63,9 +63,9 @@ pub async fn restore_directory(
 ) -> Result<BackupInfo, CallError> {
     let start = || {
         let mut options = RestoreOptions::default();
-        options.partitions = given_if_any("partitions", partitions)?;
-        options.replication_factor = given_if_any("replication_factor", replication_factor)?;
-        options.revision_floor = given("revision_floor", revision_floor)?;
+        options.partitions = narrow_optional("partitions", partitions)?;
+        options.replication_factor = narrow_optional("replication_factor", replication_factor)?;
+        options.revision_floor = narrow("revision_floor", revision_floor)?;
         Ok(api::restore(PathBuf::from(path), data_dir.into(), options))
     };
     Ok(call_unless_cancelled(cancel, start).await?.export())

@@ -12,29 +12,29 @@ use parking_lot::Mutex;
 
 use crate::error::CallError;
 
-/// Gives up the call that it was handed to, from any thread, which then ends with `Cancelled`. Swift does
-/// not drop the future of a cancelled task. Kotlin does, and uses this only where the result must be released.
+/// A thread-safe cancellation token; the cancelled call fails with `Cancelled`. Swift does not drop the future of a
+/// cancelled task. Kotlin does, and uses this only where the result must be released.
 #[derive(Default, uniffi::Object)]
 pub struct Cancel(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    wanted: bool,
+    cancelled: bool,
     waker: Option<Waker>,
 }
 
 #[uniffi::export]
 impl Cancel {
-    /// One for one call.
+    /// Creates a token for one call.
     #[uniffi::constructor]
     pub fn new() -> Cancel {
         Cancel::default()
     }
 
-    /// Gives the call up; before it has begun, too. What it had asked for may still happen.
+    /// Cancels the call, even before it starts. A request that was sent may still take effect.
     pub fn cancel(&self) {
         let mut state = self.0.lock();
-        state.wanted = true;
+        state.cancelled = true;
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {
@@ -44,17 +44,17 @@ impl Cancel {
 }
 
 impl Cancel {
-    /// Whether the call is to be given up; if not yet, `waker` is woken when it is.
-    fn is_wanted(&self, waker: &Waker) -> bool {
+    /// Whether the token is cancelled. If not, registers `waker`.
+    fn poll_cancelled(&self, waker: &Waker) -> bool {
         let mut state = self.0.lock();
-        if !state.wanted {
+        if !state.cancelled {
             state.waker = Some(waker.clone());
         }
-        state.wanted
+        state.cancelled
     }
 }
 
-/// Starts an operation and waits for it. It is cancelled when `cancel` says so or when nobody waits any more.
+/// Starts an operation and awaits it. The token or dropping the future cancels it.
 ///
 /// # Errors
 /// Those of `start` and of the operation; `Internal` if starting it panicked.
@@ -74,29 +74,29 @@ pub(crate) async fn call_unless_cancelled<T: Send + 'static>(
     cancel: Option<Arc<Cancel>>,
     start: impl FnOnce() -> Result<Op<T>>,
 ) -> Result<T, CallError> {
-    if cancel.as_ref().is_some_and(|cancel| cancel.0.lock().wanted) {
+    if cancel.as_ref().is_some_and(|cancel| cancel.0.lock().cancelled) {
         return Err(Error::new(Kind::Cancelled, "the operation was cancelled").into());
     }
     call(cancel, start).await
 }
 
-/// Runs something that must not panic into the other language.
+/// Runs `work` without letting a panic unwind into the host language.
 ///
 /// # Errors
 /// Those of `work`; `Internal` if it panicked.
 pub(crate) fn guard<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
-    // What a panic leaves half done is behind the core's own locks, and it answers for that itself.
+    // Unwind safety: any partly updated state is behind the core's locks, and is the core's responsibility.
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
-        Err(Error::internal("a call panicked").with("panic", said(panic.as_ref())))
+        Err(Error::internal("a call panicked").with("panic", panic_message(panic.as_ref())))
     })
 }
 
-fn said(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<&str>()
         .copied()
         .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("no text")
+        .unwrap_or("non-string panic payload")
 }
 
 struct Call<T: Send + 'static> {
@@ -108,7 +108,7 @@ impl<T: Send + 'static> Future for Call<T> {
     type Output = Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
-        if self.cancel.as_ref().is_some_and(|cancel| cancel.is_wanted(context.waker())) {
+        if self.cancel.as_ref().is_some_and(|cancel| cancel.poll_cancelled(context.waker())) {
             self.op.cancel();
         }
         Pin::new(&mut self.op).poll(context)

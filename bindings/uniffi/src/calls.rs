@@ -113,7 +113,7 @@ impl ClientHandle {
     ) -> Result<(), CallError> {
         let start = || {
             let prefix = api::Bytes::from(prefix);
-            let segments = number::given("segments", segments)?;
+            let segments = number::narrow("segments", segments)?;
             let options = options.options()?;
             Ok(self.client.colocate(prefix, segments, options))
         };
@@ -239,7 +239,7 @@ impl ClientHandle {
     ) -> Result<Vec<DeadJobFields>, CallError> {
         let start = || {
             let queue = api::Bytes::from(queue);
-            let limit = number::given("limit", limit)?;
+            let limit = number::narrow("limit", limit)?;
             let options = options.options()?;
             Ok(self.client.dead_jobs(queue, limit, options))
         };
@@ -394,7 +394,7 @@ impl ClientHandle {
         cancel: Option<Arc<Cancel>>,
     ) -> Result<(), CallError> {
         let start = || {
-            let partition = api::PartitionId(number::given("partition", partition)?);
+            let partition = api::PartitionId(number::narrow("partition", partition)?);
             let node = node.parse()?;
             let options = options.options()?;
             Ok(self.client.transfer(partition, node, options))
@@ -559,7 +559,7 @@ impl ClientHandle {
         cancel: Option<Arc<Cancel>>,
     ) -> Result<(), CallError> {
         let start = || {
-            let partition = api::PartitionId(number::given("partition", partition)?);
+            let partition = api::PartitionId(number::narrow("partition", partition)?);
             let options = options.options()?;
             Ok(self.client.split(partition, options))
         };
@@ -776,7 +776,7 @@ pub struct Status {
     pub address: String,
     /// The library's version.
     pub version: String,
-    /// The epoch of the placement the node knows.
+    /// The placement epoch on this node.
     pub epoch: i64,
     /// Partitions of the cluster. Splits add to them.
     pub partitions: i64,
@@ -788,8 +788,7 @@ pub struct Status {
     pub leaders: i64,
     /// Partitions for which this node reaches no leader with a quorum.
     pub leaderless: i64,
-    /// Replicas of this node that it has not received yet, that do not run, or that have not applied all that is
-    /// committed.
+    /// Replicas of this node that are missing, stopped or behind the commit index.
     pub lagging: i64,
     /// Replica moves in progress in the cluster.
     pub moves: i64,
@@ -803,7 +802,7 @@ pub struct Status {
     pub full: bool,
     /// Whether the node is leaving the cluster.
     pub leaving: bool,
-    /// The node that leads the metadata group, as far as this one knows.
+    /// The last known leader of the metadata group.
     pub metadata_leader: Option<String>,
     /// Snapshot bytes received since the node started.
     pub snapshot_bytes_received: i64,
@@ -845,7 +844,7 @@ impl Export<Status> for api::Status {
     }
 }
 
-/// One member of the cluster, as the answering node sees it.
+/// One member of the cluster, as the responding node sees it.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct Member {
     /// The member's id.
@@ -955,7 +954,7 @@ pub struct Ring {
     pub partitions: i64,
     /// Replicas of each partition, given enough nodes.
     pub replication_factor: i64,
-    /// The members, by their ids.
+    /// The members, ordered by id.
     pub nodes: Vec<NodeLoad>,
     /// The moves in progress, ordered by partition.
     pub moves: Vec<Move>,
@@ -1003,7 +1002,7 @@ impl Export<PlannedMove> for api::PlannedMove {
 /// A node's replica count before and after a plan.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct PlannedLoad {
-    /// The node, `new-1` for the first newcomer.
+    /// The node, `new-1` for the first hypothetical node.
     pub id: String,
     /// Current replicas, counting moves in progress as complete.
     pub now: i64,
@@ -1071,7 +1070,7 @@ impl Export<Scaling> for api::Scaling {
 pub struct PartitionStatus {
     /// Its number.
     pub partition: i64,
-    /// The root partition that it is, or is a part of.
+    /// Its root partition, which may be itself.
     pub root: i64,
     /// Its fraction of the token space.
     pub share: f64,
@@ -1083,7 +1082,7 @@ pub struct PartitionStatus {
     pub bytes: i64,
     /// Operations per second at its leader, over about the last six seconds.
     pub requests_per_second: i64,
-    /// Whether it gets at least 200 operations per second, and more than twice its share of all.
+    /// Whether it gets at least 200 operations per second, and more than twice its share of the total.
     pub hot: bool,
 }
 
@@ -1102,16 +1101,16 @@ impl Export<PartitionStatus> for api::PartitionStatus {
     }
 }
 
-/// A split that is in progress or waits.
+/// A running or pending split.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct SplitStatus {
     /// The partition.
     pub partition: i64,
-    /// The two that replace it.
+    /// Its two children.
     pub into: Vec<i64>,
-    /// `waiting`, `copying`, or `finishing` once those two serve.
+    /// `waiting`, `copying`, or `finishing` once the children serve requests.
     pub stage: String,
-    /// Why it has not begun; `null` if it has, or is about to. After a cancellation that takes 30 s.
+    /// Why it has not started; `null` if it has, or is about to. A cancelled split restarts after 30 s.
     pub waiting_for: Option<String>,
     /// Approximate stored bytes of the partition.
     pub bytes: i64,
@@ -1141,7 +1140,7 @@ pub struct ScalingStatus {
     pub settings: Scaling,
     /// The partitions, in token order.
     pub partitions: Vec<PartitionStatus>,
-    /// The splits in progress, and then those that wait.
+    /// The splits in progress, followed by the pending ones.
     pub splits: Vec<SplitStatus>,
 }
 
@@ -1161,7 +1160,7 @@ impl Export<ScalingStatus> for api::ScalingStatus {
 pub struct PlannedSplit {
     /// The partition.
     pub partition: i64,
-    /// The two that replace it.
+    /// Its two children.
     pub into: Vec<i64>,
     /// `requested`, `size`, or `nodes` for the number of nodes.
     pub reason: String,
@@ -1200,7 +1199,7 @@ impl Export<ScalingPlan> for api::ScalingPlan {
 pub struct Grant {
     /// The prefix; empty for all keys.
     pub prefix: Vec<u8>,
-    /// What is allowed.
+    /// The allowed operations.
     pub permission: Permission,
 }
 
@@ -1215,7 +1214,7 @@ impl Export<Grant> for api::Grant {
 pub struct RoleInfo {
     /// Its name.
     pub name: String,
-    /// What it allows.
+    /// Its grants.
     pub grants: Vec<Grant>,
 }
 
@@ -1264,9 +1263,9 @@ impl Export<AccessList> for api::AccessList {
 /// The result of a health check.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct HealthReport {
-    /// What is wrong, one sentence each. Empty if the cluster is healthy.
+    /// One sentence per problem. Empty if the cluster is healthy.
     pub problems: Vec<String>,
-    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
+    /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
     pub warnings: Vec<String>,
     /// The largest difference between the wall clocks of two reachable members; `null` from an older node.
     pub clock_skew_ms: Option<i64>,
@@ -1309,7 +1308,7 @@ impl Export<MemberLevel> for api::MemberLevel {
 /// The feature level of a cluster, and the levels that its members support.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct UpgradeStatus {
-    /// The level in force.
+    /// The active level.
     pub level: i64,
     /// Every member, without dead ones that hold no replica.
     pub members: Vec<MemberLevel>,
@@ -1438,7 +1437,7 @@ pub struct DeadJobFields {
     /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
     /// consumer crashed.
     pub error: String,
-    /// When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
+    /// When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record that.
     pub died_at_ms: i64,
 }
 

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! `Direct.kt` and `direct.h` declare these functions by hand, so both packages check [`VERSION`] before the first call.
-#![allow(unsafe_code, reason = "the place where pointers of other languages are followed")]
+#![allow(unsafe_code, reason = "dereferences pointers from the host language")]
 
 use std::sync::OnceLock;
 use std::{ptr, slice};
@@ -21,50 +21,49 @@ use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Op, Prefer};
 use crate::call::guard;
 use crate::client::ClientHandle;
 use crate::error::Failure;
-use crate::number::{given, shown, time};
+use crate::number::{narrow, time, to_i64};
 
-/// One more with each change to what the functions here take, return or mean; both packages name the one that they are made
-/// for.
+/// The ABI version. Increment it when a signature or its meaning changes; both packages state the version they expect.
 const VERSION: i64 = 1;
 
-/// Tells which [`VERSION`] this library has. This function itself never changes.
+/// Returns [`VERSION`]. This function's signature never changes.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_direct_version() -> i64 {
     VERSION
 }
 
-/// A `get` under way, and later what came of it. Usable from any thread.
+/// A `get` in flight, and later its result. Thread-safe.
 pub struct Get {
     op: Op<Option<Entry>>,
-    /// What the answer points to.
+    /// Owns the buffer that the result points to.
     bytes: OnceLock<Bytes>,
 }
 
-/// What came of a `get`: all of one size, so that a JVM has them in an array.
+/// The result of a `get`. All fields have the same size, so the JVM can read them as an array.
 #[repr(C)]
-pub struct Answer {
-    /// -1: nothing yet. 0: the key was read. Else the code of the error.
+pub struct GetResult {
+    /// -1 if pending, 0 on success, otherwise the error code.
     code: i64,
     /// The revision that wrote the value; 0 if the key is absent.
     revision: i64,
-    /// How it was read: the number of a [`Consistency`].
+    /// The number of the read's [`Consistency`].
     consistency: i64,
-    /// The value, or the error in words, in UTF-8; there until the `get` is ended.
+    /// The value, or the UTF-8 error message. Valid until the `get` is freed.
     bytes: *const u8,
-    /// How many bytes these are.
+    /// The length of `bytes`.
     length: i64,
 }
 
 impl Get {
-    fn answer(&self) -> Answer {
+    fn take_result(&self) -> GetResult {
         let (code, revision, consistency, bytes) = match self.op.take() {
             None => {
                 let bytes = ptr::null();
-                return Answer { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
+                return GetResult { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
             }
             Some(Ok(None)) => (0, 0, 0, Bytes::new()),
             Some(Ok(Some(entry))) => {
-                (0, shown(entry.revision), entry.consistency.number().into(), entry.value)
+                (0, to_i64(entry.revision), entry.consistency.number().into(), entry.value)
             }
             Some(Err(error)) => {
                 let failure = Failure::from(error);
@@ -72,17 +71,15 @@ impl Get {
             }
         };
         let bytes = self.bytes.get_or_init(|| bytes);
-        let (bytes, length) = (bytes.as_ptr(), shown(bytes.len()));
-        Answer { code, revision, consistency, bytes, length }
+        let (bytes, length) = (bytes.as_ptr(), to_i64(bytes.len()));
+        GetResult { code, revision, consistency, bytes, length }
     }
 }
 
-/// Begins to read a key, and answers if that is possible at once. What is returned is ended by
-/// [`distkv_direct_end`].
+/// Starts a read, and writes its result if it is ready at once. Free the returned handle with [`distkv_direct_end`].
 ///
 /// # Safety
-/// `client` is what [`ClientHandle::address`] told, of a handle that is still held; `key` has `length` bytes, and `answer`
-/// can be written.
+/// `client` is the [`ClientHandle::address`] of a live handle, `key` has `length` bytes, and `answer` is writable.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_get(
     client: *const ClientHandle,
@@ -91,17 +88,17 @@ pub unsafe extern "C" fn distkv_direct_get(
     timeout_ms: i64,
     consistency: i64,
     nearest: i64,
-    answer: *mut Answer,
+    answer: *mut GetResult,
 ) -> *mut Get {
     let get = || {
-        let key = match given("key", length)? {
+        let key = match narrow("key", length)? {
             0 => Bytes::new(),
-            // SAFETY: the caller lends so many bytes.
+            // SAFETY: the caller guarantees that `key` has `length` bytes.
             length => Bytes::copy_from_slice(unsafe { slice::from_raw_parts(key, length) }),
         };
         let options = CallOptions {
             timeout: Some(time("timeout", timeout_ms)?),
-            consistency: Consistency::from_number(given("consistency", consistency)?)?,
+            consistency: Consistency::from_number(narrow("consistency", consistency)?)?,
             prefer: if nearest == 0 { Prefer::Leader } else { Prefer::Nearest },
             ..CallOptions::default()
         };
@@ -110,53 +107,53 @@ pub unsafe extern "C" fn distkv_direct_get(
     };
     let op = guard(get).unwrap_or_else(|error| Op::ready(Err(error)));
     let get = Box::new(Get { op, bytes: OnceLock::new() });
-    // SAFETY: the caller gives the place.
-    unsafe { answer.write(get.answer()) };
+    // SAFETY: the caller guarantees that `answer` is writable.
+    unsafe { answer.write(get.take_result()) };
     Box::into_raw(get)
 }
 
-/// Calls back once, with `context`, when there is an answer: at once if there is, else on a thread of the library. The
-/// callback has the form of those that uniffi makes.
+/// Calls `callback` once with `context`: immediately if the result is ready, otherwise later on a library thread. The
+/// signature is that of uniffi's callbacks.
 ///
 /// # Safety
-/// `get` was returned by [`distkv_direct_get`], and is not ended.
+/// `get` was returned by [`distkv_direct_get`], and has not been freed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_wait(
     get: *const Get,
     callback: extern "C" fn(u64, i8),
     context: u64,
 ) {
-    // SAFETY: it is not ended.
+    // SAFETY: `get` has not been freed.
     unsafe { &*get }.op.on_ready(move || callback(context, 0));
 }
 
-/// Tells what came of a `get`, once.
+/// Writes the result of a `get` to `answer`. The result can be taken only once.
 ///
 /// # Safety
-/// As for [`distkv_direct_wait`]; `answer` can be written.
+/// As for [`distkv_direct_wait`]; `answer` is writable.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn distkv_direct_answer(get: *const Get, answer: *mut Answer) {
-    // SAFETY: it is not ended, and the caller gives the place.
-    unsafe { answer.write((*get).answer()) };
+pub unsafe extern "C" fn distkv_direct_answer(get: *const Get, answer: *mut GetResult) {
+    // SAFETY: `get` has not been freed, and `answer` is writable.
+    unsafe { answer.write((*get).take_result()) };
 }
 
-/// Gives a `get` up: unless it is over, it ends with `Cancelled`, and whoever waits for it is called back.
+/// Cancels a `get`. If still pending, it fails with `Cancelled` and its callback runs.
 ///
 /// # Safety
 /// As for [`distkv_direct_wait`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_cancel(get: *const Get) {
-    // SAFETY: it is not ended.
+    // SAFETY: `get` has not been freed.
     unsafe { &*get }.op.cancel();
 }
 
-/// Ends a `get`, and gives it up if it is still under way.
+/// Frees a `get`, and cancels it if it is in flight.
 ///
 /// # Safety
-/// As for [`distkv_direct_wait`]; afterwards it is gone.
+/// As for [`distkv_direct_wait`]; `get` is invalid afterwards.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_end(get: *mut Get) {
-    // SAFETY: it was made by `Box::into_raw`, and is not ended.
+    // SAFETY: `get` came from `Box::into_raw` and has not been freed.
     let get = unsafe { Box::from_raw(get) };
     get.op.cancel();
 }

@@ -6,12 +6,12 @@ use kvcore::api::{self, Kind};
 
 use crate::number;
 
-/// What went wrong. The packages make their own exceptions of it.
+/// The details of an error, which each package converts to its own exception type.
 #[derive(Clone, Debug, PartialEq, Eq, uniffi::Record)]
 pub struct Failure {
-    /// The code of its kind, fixed for ever; see [`kinds`].
+    /// The stable code of the error kind; see [`kinds`].
     pub code: i32,
-    /// A lowercase sentence that names the thing, its value and the limit.
+    /// The lowercase error message, with the offending value and its limit.
     pub detail: String,
     /// Whether the same call may succeed if made again.
     pub retryable: bool,
@@ -32,18 +32,18 @@ impl From<api::Error> for Failure {
             detail: error.to_string(),
             retryable: kind.retryable(),
             maybe_applied: kind.maybe_applied(),
-            revision: error.revision().map(number::shown),
-            failed_check: error.failed_check().map(number::shown),
+            revision: error.revision().map(number::to_i64),
+            failed_check: error.failed_check().map(number::to_i64),
         }
     }
 }
 
-/// What a call throws.
+/// The error that calls throw.
 #[derive(Debug, uniffi::Error)]
 pub enum CallError {
     /// The call failed.
     Failed {
-        /// How.
+        /// The details.
         failure: Failure,
     },
 }
@@ -66,9 +66,9 @@ impl std::error::Error for CallError {}
 /// One kind of error, as in the table that all languages share.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct ErrorKind {
-    /// Its code.
+    /// The stable code.
     pub code: i32,
-    /// Its name.
+    /// The name.
     pub name: String,
     /// See [`Failure::retryable`].
     pub retryable: bool,
@@ -76,7 +76,7 @@ pub struct ErrorKind {
     pub maybe_applied: bool,
 }
 
-/// Every kind, in the order of the codes: for the tests that hold each language's own classes against it.
+/// All error kinds, ordered by code. Tests compare each language's error classes with this list.
 #[uniffi::export]
 pub fn kinds() -> Vec<ErrorKind> {
     let kinds = Kind::ALL.iter().map(|kind| ErrorKind {

@@ -19,7 +19,7 @@ pub struct Expiry {
     pub ttl_ms: Option<i64>,
     /// When the lease with this id ends.
     pub lease: Option<i64>,
-    /// When it would have been without this write.
+    /// Keeps the key's current expiry.
     #[uniffi(default = false)]
     pub keep_ttl: bool,
 }
@@ -28,13 +28,13 @@ impl TryFrom<Expiry> for api::Expiry {
     type Error = api::Error;
 
     fn try_from(expiry: Expiry) -> api::Result<api::Expiry> {
-        let ttl = number::time_if_any("ttl", expiry.ttl_ms)?;
-        api::Expiry::new(ttl, number::given_if_any("lease", expiry.lease)?.map(api::LeaseId))?
+        let ttl = number::optional_time("ttl", expiry.ttl_ms)?;
+        api::Expiry::new(ttl, number::narrow_optional("lease", expiry.lease)?.map(api::LeaseId))?
             .keeping(expiry.keep_ttl)
     }
 }
 
-/// What an increment or an update does with its key's expiry.
+/// The expiry options of an increment or an update.
 #[derive(Clone, Copy, Debug, uniffi::Record)]
 pub struct TtlOptions {
     /// The TTL.
@@ -47,7 +47,7 @@ impl TryFrom<TtlOptions> for api::TtlOptions {
     type Error = api::Error;
 
     fn try_from(TtlOptions { ttl_ms, keep_ttl }: TtlOptions) -> api::Result<api::TtlOptions> {
-        Ok(api::TtlOptions { ttl: number::time_if_any("ttl", ttl_ms)?, keep_ttl })
+        Ok(api::TtlOptions { ttl: number::optional_time("ttl", ttl_ms)?, keep_ttl })
     }
 }
 
@@ -82,7 +82,7 @@ pub struct Ttl {
 impl From<api::Ttl> for Ttl {
     fn from(ttl: api::Ttl) -> Ttl {
         Ttl {
-            revision: number::shown(ttl.revision),
+            revision: number::to_i64(ttl.revision),
             remaining_ms: ttl.remaining.map(number::milliseconds),
             leased: ttl.leased,
         }
@@ -106,7 +106,7 @@ impl ClientHandle {
         call_unless_cancelled(cancel, start).await
     }
 
-    /// Sets the value and the expiry of a key, unless the fence's lock is lost; the new revision.
+    /// Sets the value and the expiry of a key, unless the fence's lock is lost. Returns the new revision.
     #[uniffi::method(default(cancel = None))]
     pub async fn put_with(
         &self,
@@ -121,10 +121,10 @@ impl ClientHandle {
         let put = || {
             Ok(self.client.put_with(key.into(), value.into(), expiry, fence, options.options()?))
         };
-        Ok(number::shown(call_unless_cancelled(cancel, put).await?))
+        Ok(number::to_i64(call_unless_cancelled(cancel, put).await?))
     }
 
-    /// Removes a key, unless the fence's lock is lost; whether it existed.
+    /// Removes a key, unless the fence's lock is lost. Returns whether it existed.
     #[uniffi::method(default(cancel = None))]
     pub async fn delete_with(
         &self,
@@ -150,7 +150,7 @@ impl ClientHandle {
         Ok(call(cancel, ttl).await?.map(Ttl::from))
     }
 
-    /// Renews a key's TTL, or removes it if `ttl_ms` is None; whether the key exists.
+    /// Renews a key's TTL, or removes it if `ttl_ms` is None. Returns whether the key exists.
     #[uniffi::method(default(cancel = None))]
     pub async fn set_ttl(
         &self,
@@ -159,7 +159,7 @@ impl ClientHandle {
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<bool, CallError> {
-        let ttl = number::time_if_any("ttl", ttl_ms)?;
+        let ttl = number::optional_time("ttl", ttl_ms)?;
         let set = || Ok(self.client.set_ttl(key.into(), ttl, options.options()?));
         call_unless_cancelled(cancel, set).await
     }

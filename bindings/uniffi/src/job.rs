@@ -28,7 +28,7 @@ pub struct ClaimSettings {
     pub consumer: Option<i64>,
 }
 
-/// How an attempt has ended.
+/// The outcome of an attempt.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum JobOutcome {
     /// The job is acknowledged.
@@ -67,7 +67,7 @@ impl JobHandle {
 
 #[uniffi::export]
 impl JobHandle {
-    /// Notes that the program has received the job, so that the attempt counts.
+    /// Records that the program has received the job, so that the attempt counts.
     pub fn mark_delivered(&self) {
         self.0.mark_delivered();
     }
@@ -77,12 +77,12 @@ impl JobHandle {
         self.0.queue().to_vec()
     }
 
-    /// Its id.
+    /// The job's id.
     pub fn id(&self) -> String {
         self.0.id()
     }
 
-    /// Its value.
+    /// The job's payload.
     pub fn value(&self) -> Vec<u8> {
         self.0.value().to_vec()
     }
@@ -109,7 +109,7 @@ impl JobHandle {
         call_unless_cancelled(cancel, || Ok(self.0.renew())).await
     }
 
-    /// Deletes the job. It takes no `Cancel`, because cancelling it would have finished work repeated.
+    /// Deletes the job. It takes no `Cancel`, because cancelling it would repeat finished work.
     pub async fn ack(&self) -> Result<(), CallError> {
         call(None, || Ok(self.0.ack())).await
     }
@@ -146,12 +146,12 @@ impl ClientHandle {
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Option<Arc<JobHandle>>, CallError> {
         let mut options = ClaimOptions::default();
-        options.wait = number::time_if_any("wait", settings.wait_ms)?;
+        options.wait = number::optional_time("wait", settings.wait_ms)?;
         options.ttl = number::time("ttl", settings.ttl_ms)?;
-        options.max_attempts = number::given("max_attempts", settings.max_attempts)?;
+        options.max_attempts = number::narrow("max_attempts", settings.max_attempts)?;
         options.manual_renewal = settings.manual_renewal;
         options.backoff = number::time("backoff", settings.backoff_ms)?;
-        options.max_backoff = number::time_if_any("max_backoff", settings.max_backoff_ms)?
+        options.max_backoff = number::optional_time("max_backoff", settings.max_backoff_ms)?
             .unwrap_or(options.max_backoff);
         options.consumer = settings.consumer.map(i64::unsigned_abs);
         let claim = || Ok(self.client.claim(queue.into(), options));

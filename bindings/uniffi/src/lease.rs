@@ -18,7 +18,7 @@ pub struct LeaseHandle(Lease);
 impl LeaseHandle {
     /// The id, which is valid in any process.
     pub fn id(&self) -> i64 {
-        number::shown(self.0.id().0)
+        number::to_i64(self.0.id().0)
     }
 
     /// How long the lease lasts without a renewal.
@@ -92,7 +92,7 @@ impl ClientHandle {
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<(), CallError> {
-        let id = LeaseId(number::given("lease", id)?);
+        let id = LeaseId(number::narrow("lease", id)?);
         call_unless_cancelled(cancel, || Ok(self.client.revoke_lease(id, options.options()?))).await
     }
 }

@@ -20,6 +20,7 @@ mod direct;
 mod error;
 mod expiry;
 mod job;
+mod keys;
 mod lease;
 mod lock;
 mod logs;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use kvcore::api::{self, Lock, LockOptions, Misuse};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
-use crate::client::{ClientHandle, Entry};
+use crate::client::ClientHandle;
 use crate::error::CallError;
 use crate::number;
 use crate::options::CallOptions;
+use crate::record::Entry;
 
 /// Identifies one acquisition of a lock.
 #[derive(Clone, Debug, uniffi::Record)]
@@ -21,7 +22,7 @@ pub struct Fence {
 
 impl From<api::Fence> for Fence {
     fn from(fence: api::Fence) -> Fence {
-        Fence { key: fence.key.into(), token: number::shown(fence.token) }
+        Fence { key: fence.key.into(), token: number::to_i64(fence.token) }
     }
 }
 
@@ -29,7 +30,7 @@ impl TryFrom<Fence> for api::Fence {
     type Error = api::Error;
 
     fn try_from(fence: Fence) -> api::Result<api::Fence> {
-        Ok(api::Fence { key: fence.key.into(), token: number::given("token", fence.token)? })
+        Ok(api::Fence { key: fence.key.into(), token: number::narrow("token", fence.token)? })
     }
 }
 
@@ -98,7 +99,7 @@ impl LockHandle {
         }
     }
 
-    /// Releases the lock; whether it was still held. It takes no `Cancel`, because cancelled tasks call it to clean up.
+    /// Releases the lock, and returns whether it was held. It takes no `Cancel`: cancelled tasks call it to clean up.
     pub async fn release(&self) -> Result<bool, CallError> {
         call(None, || Ok(self.0.release())).await
     }
@@ -122,7 +123,7 @@ impl ClientHandle {
         manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
-        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
+        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::optional_time("wait", wait_ms)?);
         let options = options(label, manual_renewal);
         let lock = || Ok(self.client.lock_with(name.into(), ttl, wait, options));
         Ok(LockHandle(call_unless_cancelled(cancel, lock).await?))
@@ -154,7 +155,7 @@ impl ClientHandle {
         manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
-        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
+        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::optional_time("wait", wait_ms)?);
         let options = options(None, manual_renewal);
         let campaign =
             || Ok(self.client.campaign_with(name.into(), value.into(), ttl, wait, options));

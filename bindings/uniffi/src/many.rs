@@ -2,21 +2,21 @@
 
 use kvcore::api;
 
-use crate::client::Entry;
 use crate::error::Failure;
 use crate::number;
+use crate::record::Entry;
 
 /// One change of a batch.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum Change {
-    /// The key gets that value.
+    /// Sets a key's value.
     Put {
         /// The key.
         key: Vec<u8>,
         /// The value.
         value: Vec<u8>,
     },
-    /// The key is removed.
+    /// Deletes a key.
     Delete {
         /// The key.
         key: Vec<u8>,
@@ -32,7 +32,7 @@ impl From<Change> for api::Change {
     }
 }
 
-/// What one change came to.
+/// The result of one change.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum Changed {
     /// The key has a new value.
@@ -40,23 +40,23 @@ pub enum Changed {
         /// Its revision.
         revision: i64,
     },
-    /// The key is gone.
+    /// The key was deleted.
     Deleted {
         /// Whether it existed.
         existed: bool,
     },
     /// The change failed.
     Failed {
-        /// How.
+        /// The error.
         failure: Failure,
     },
 }
 
 impl From<api::Result<api::Changed>> for Changed {
-    fn from(answer: api::Result<api::Changed>) -> Changed {
-        match answer {
+    fn from(result: api::Result<api::Changed>) -> Changed {
+        match result {
             Ok(api::Changed::Put { revision }) => {
-                Changed::Put { revision: number::shown(revision) }
+                Changed::Put { revision: number::to_i64(revision) }
             }
             Ok(api::Changed::Deleted { existed }) => Changed::Deleted { existed },
             Err(error) => Changed::Failed { failure: error.into() },
@@ -64,26 +64,26 @@ impl From<api::Result<api::Changed>> for Changed {
     }
 }
 
-/// What reading one key came to.
+/// The result of reading one key.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum Read {
-    /// It has a value.
+    /// The key exists.
     Found {
         /// The value, with its revision.
         entry: Entry,
     },
     /// There is no such key.
     Absent,
-    /// It could not be read.
+    /// The read failed.
     Failed {
-        /// How.
+        /// The error.
         failure: Failure,
     },
 }
 
 impl From<api::Result<Option<api::Entry>>> for Read {
-    fn from(answer: api::Result<Option<api::Entry>>) -> Read {
-        match answer {
+    fn from(result: api::Result<Option<api::Entry>>) -> Read {
+        match result {
             Ok(Some(entry)) => Read::Found { entry: entry.into() },
             Ok(None) => Read::Absent,
             Err(error) => Read::Failed { failure: error.into() },

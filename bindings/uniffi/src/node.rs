@@ -17,14 +17,14 @@ pub fn cancel_ephemeral_starts() {
     kvcore::api::cancel_ephemeral_starts();
 }
 
-/// A node: it holds replicas, votes, and serves anyone. It runs until it is shut down, or until it and the
-/// clients made from it are gone. Usable from any thread.
+/// A thread-safe handle of a node, which holds replicas, votes and serves clients. The node runs until it is shut down,
+/// or until this handle and its clients are freed.
 #[derive(uniffi::Object)]
 pub struct NodeHandle(Node);
 
 #[uniffi::export]
 impl NodeHandle {
-    /// Starts a node; ends once it is a member of a cluster and can serve.
+    /// Starts a node; completes once it is a member of a cluster and can serve.
     #[uniffi::constructor(default(cancel = None))]
     pub async fn start(
         options: NodeOptions,
@@ -34,7 +34,7 @@ impl NodeHandle {
         Ok(NodeHandle(node))
     }
 
-    /// Its id: 16 hexadecimal digits, kept in its data directory.
+    /// The node's id: 16 hexadecimal digits, kept in its data directory.
     pub fn id(&self) -> String {
         self.0.id().to_string()
     }
@@ -44,12 +44,12 @@ impl NodeHandle {
         self.0.cluster().to_string()
     }
 
-    /// What others are told to dial, `HOST:PORT`.
+    /// The advertised `HOST:PORT`.
     pub fn address(&self) -> String {
         self.0.address()
     }
 
-    /// Where it serves metrics and probes, `IP:PORT`; none without `http_listen`.
+    /// The `IP:PORT` of the metrics and probe endpoints; None without `http_listen`.
     pub fn http_address(&self) -> Option<String> {
         self.0.http_address()
     }
@@ -60,32 +60,34 @@ impl NodeHandle {
         call(cancel, || Ok(self.0.metrics())).await
     }
 
-    /// A client over this node: no network between them. It holds on to the node.
+    /// An in-process client, which keeps the node alive.
     pub fn client(&self) -> Result<ClientHandle, CallError> {
-        Ok(guard(|| self.0.client().map(|client| ClientHandle::over(client, self.0.clone())))?)
+        Ok(guard(|| {
+            self.0.client().map(|client| ClientHandle::in_process(client, self.0.clone()))
+        })?)
     }
 
-    /// What the node knows of itself and its cluster.
+    /// The status of the node and its cluster.
     #[uniffi::method(default(cancel = None))]
     pub async fn status(&self, cancel: Option<Arc<Cancel>>) -> Result<Status, CallError> {
         Ok(call(cancel, || Ok(self.0.status())).await?.export())
     }
 
-    /// Has the node leave its cluster: what it holds goes to others, then it is removed. Ends when it is a member no
-    /// longer; it is to be shut down then. Giving up the call ends the wait, not the leaving.
+    /// Decommissions the node, and completes when its replicas have moved and it is removed. Shut it down afterwards.
+    /// Cancelling the call does not stop the decommission.
     #[uniffi::method(default(cancel = None))]
     pub async fn leave(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
         call(cancel, || Ok(self.0.leave())).await
     }
 
-    /// Ends when the node is a member no longer, because it left or was removed, whoever asked for that.
+    /// Completes when the node has left the cluster or was removed.
     #[uniffi::method(default(cancel = None))]
     pub async fn departed(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
         call(cancel, || Ok(self.0.departed())).await
     }
 
-    /// Stops the node, whoever still holds clients of it: everything acknowledged is on disk, its threads are gone,
-    /// directory and port are free. Blocks until then. Doing it twice is no error.
+    /// Stops the node, even if it has open clients. Blocks until acknowledged writes are on disk, its threads have
+    /// exited, and its directory and port are free. Idempotent.
     pub fn shutdown(&self) -> Result<(), CallError> {
         Ok(guard(|| self.0.close())?)
     }

@@ -4,66 +4,65 @@ use std::collections::HashMap;
 
 use kvcore::api::{self, Error, Kind, Result, SettingScope, Settings};
 
-use crate::number::{given_if_any, time};
+use crate::number::{narrow_optional, optional_time, time};
 
-/// How a node is started.
+/// A node's startup options.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct NodeOptions {
-    /// The directory with its identity, log and data. None: all in memory, gone with the process.
+    /// The directory for the node's identity, log and data. None: in memory only.
     #[uniffi(default = None)]
     pub data_dir: Option<String>,
     /// `IP:PORT` to listen on; port 0 picks a free one.
     #[uniffi(default = "127.0.0.1:0")]
     pub listen: String,
-    /// `HOST:PORT` of members, any of which is asked to let this node in. None of them: it founds a cluster,
-    /// or goes on in the one its directory belongs to.
+    /// `HOST:PORT` of members to join through. If empty, the node bootstraps a cluster or resumes the one in its
+    /// directory.
     #[uniffi(default = [])]
     pub join: Vec<String>,
-    /// `HOST:PORT` that others are told to dial. None: the address listened on.
+    /// The `HOST:PORT` advertised to members and clients. None: the listen address.
     #[uniffi(default = None)]
     pub advertise: Option<String>,
-    /// Found a cluster although there are addresses to join, if none belongs to one.
+    /// Bootstrap a cluster if none of the `join` addresses belongs to one.
     #[uniffi(default = false)]
     pub bootstrap: bool,
     /// Partitions at bootstrap, a power of two; setting it turns automatic splits off.
-    /// None: 8 for a founder, the cluster's for a node that joins.
+    /// None: 8 for a new cluster, the cluster's for a node that joins.
     #[uniffi(default = None)]
     pub partitions: Option<i64>,
-    /// Replicas of each partition at bootstrap. None: 3 for a founder, the cluster's for a node that joins.
+    /// Replicas of each partition at bootstrap. None: 3 for a new cluster, the cluster's for a node that joins.
     #[uniffi(default = None)]
     pub replication_factor: Option<i64>,
-    /// Virtual nodes. None: 64 for a founder, the cluster's for a node that joins.
+    /// Virtual nodes. None: 64 for a new cluster, the cluster's for a node that joins.
     #[uniffi(default = None)]
     pub vnodes: Option<i64>,
     /// The failure zone (rack, data centre) of this node.
     #[uniffi(default = None)]
     pub zone: Option<String>,
-    /// Its share of the data against others', 0.01 to 100.
+    /// The node's relative share of the data, 0.01 to 100.
     #[uniffi(default = 1.0)]
     pub weight: f64,
-    /// How long starting may take. None: a minute.
+    /// The startup timeout. None: a minute.
     #[uniffi(default = None)]
     pub start_timeout_ms: Option<i64>,
-    /// Bytes of memory for what is stored: with a directory for caches and tables that are not written out
-    /// yet, without one for all keys and values. None: 512 MiB.
+    /// Storage memory in bytes: for caches and memtables, or without a directory for all data. None: 512 MiB.
     #[uniffi(default = None)]
     pub memory_limit: Option<i64>,
-    /// Bytes that the log of all replicas may take. None: 1 GiB.
+    /// The log size limit for all replicas together, in bytes. None: 1 GiB.
     #[uniffi(default = None)]
     pub log_budget: Option<i64>,
-    /// Bytes of disk held back to clear up with when it is full. None: 256 MiB.
+    /// Bytes reserved for recovering from a full disk. None: 256 MiB.
     #[uniffi(default = None)]
     pub disk_reserve: Option<i64>,
-    /// Bytes a second sent of snapshots. None: 16 MiB.
+    /// The rate limit for sending snapshots, in bytes per second. None: 16 MiB.
     #[uniffi(default = None)]
     pub snapshot_rate: Option<i64>,
-    /// Bytes a second written in the background. None: 256 MiB.
+    /// The rate limit for background writes, in bytes per second. None: 256 MiB.
     #[uniffi(default = None)]
     pub compaction_rate: Option<i64>,
     /// The interval between Raft heartbeats. None: a quarter of the election timeout.
     #[uniffi(default = None)]
     pub heartbeat_interval_ms: Option<i64>,
-    /// How long followers wait for a silent leader before they may elect another. None: a second.
+    /// How long followers wait for an unresponsive leader before they may elect another. None: a second.
     #[uniffi(default = None)]
     pub election_timeout_ms: Option<i64>,
     /// Create a cluster once this many nodes are up and none belongs to one.
@@ -86,7 +85,7 @@ pub struct NodeOptions {
 }
 
 impl NodeOptions {
-    /// The same for the core, which judges it.
+    /// Converts to the core's options. The core validates them.
     ///
     /// # Errors
     /// `InvalidArgument` for a number that the core's types cannot hold.
@@ -117,7 +116,7 @@ impl NodeOptions {
             ("election_timeout", self.election_timeout_ms),
             ("scrub_interval", self.scrub_interval_ms),
         ] {
-            settings.set_some(name, ms.map(|ms| time(name, ms)).transpose()?)?;
+            settings.set_some(name, optional_time(name, ms)?)?;
         }
         for (name, value) in self.settings {
             settings.set(&name, value)?;
@@ -142,7 +141,7 @@ pub(crate) fn store_config(
     settings.store_config()
 }
 
-/// How a client is connected.
+/// A client's connection options.
 // Not `Debug`: the settings may hold a token.
 #[derive(Clone, uniffi::Record)]
 pub struct ClientOptions {
@@ -171,16 +170,14 @@ impl ClientOptions {
     }
 }
 
-/// How fresh a read is.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, uniffi::Enum)]
 pub enum Consistency {
-    /// Every write that was acknowledged before is seen.
+    /// Sees every previously acknowledged write.
     Linearizable,
-    /// The same as long as the nodes' clocks run alike: the leader trusts its lease rather than ask a
-    /// majority.
+    /// Linearizable if clocks run at nearly the same rate: the leader uses its lease instead of a quorum round trip.
     Lease,
-    /// Whatever some replica has by now. It may lie behind, a later read may even go back, and it works where
-    /// there is no majority.
+    /// Reads any replica, which may lag; a later read may return an older value. Works without a quorum.
     Stale,
 }
 
@@ -204,13 +201,12 @@ impl From<api::Consistency> for Consistency {
     }
 }
 
-/// Who answers a read.
+/// The replica that serves a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, uniffi::Enum)]
 pub enum Prefer {
     /// The leader.
     Leader,
-    /// The replica in this process or any that the client has a link to, which asks the leader only how far it
-    /// must be.
+    /// The in-process replica or any connected one, which gets only the read index from the leader.
     Nearest,
 }
 
@@ -223,16 +219,16 @@ impl From<Prefer> for api::Prefer {
     }
 }
 
-/// Options of one call; each looks at those that mean something to it.
+/// Per-call options. An operation ignores those that do not apply to it.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct CallOptions {
-    /// How long the call may take. None: the client's timeout.
+    /// The call's timeout. None: the client's.
     #[uniffi(default = None)]
     pub timeout_ms: Option<i64>,
-    /// How fresh a read must be. None: linearizable.
+    /// The consistency level of a read. None: linearizable.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
-    /// Who is to answer a read. None: the leader.
+    /// The replica that serves a read. None: the leader.
     #[uniffi(default = None)]
     pub prefer: Option<Prefer>,
     /// Put or delete only if the key has this revision; an absent key has revision 0.
@@ -244,55 +240,55 @@ pub struct CallOptions {
 }
 
 impl CallOptions {
-    /// The same for the core.
+    /// Converts to the core's options.
     ///
     /// # Errors
     /// `InvalidArgument` for a negative number.
     pub(crate) fn options(self) -> Result<api::CallOptions> {
         Ok(api::CallOptions {
-            timeout: self.timeout_ms.map(|given| time("timeout", given)).transpose()?,
+            timeout: optional_time("timeout", self.timeout_ms)?,
             consistency: self.consistency.map(Into::into).unwrap_or_default(),
             prefer: self.prefer.map(Into::into).unwrap_or_default(),
-            if_revision: given_if_any("if_revision", self.if_revision)?,
+            if_revision: narrow_optional("if_revision", self.if_revision)?,
             if_absent: self.if_absent,
         })
     }
 }
 
-/// What a scan looks for, and how.
+/// The range and options of a scan.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct ScanOptions {
-    /// Only keys that begin with this. Not together with `start` or `end`.
+    /// Only keys with this prefix. `start` and `end` narrow the range further.
     #[uniffi(default = None)]
     pub prefix: Option<Vec<u8>>,
-    /// From this key on. None: from the first.
+    /// The inclusive lower bound. None: unbounded.
     #[uniffi(default = None)]
     pub start: Option<Vec<u8>>,
-    /// Up to this key and without it. None: to the last.
+    /// The exclusive upper bound. None: unbounded.
     #[uniffi(default = None)]
     pub end: Option<Vec<u8>>,
-    /// From the end to the start.
+    /// Scan in descending order.
     #[uniffi(default = false)]
     pub reverse: bool,
-    /// Without the values.
+    /// Omit the values.
     #[uniffi(default = false)]
     pub keys_only: bool,
-    /// Pairs at most. None: all.
+    /// The maximum number of pairs. None: all.
     #[uniffi(default = None)]
     pub limit: Option<i64>,
-    /// How long each step may take. None: the client's timeout.
+    /// The timeout for each page. None: the client's.
     #[uniffi(default = None)]
     pub timeout_ms: Option<i64>,
-    /// How fresh each page must be. None: linearizable.
+    /// The consistency level of each page. None: linearizable.
     #[uniffi(default = None)]
     pub consistency: Option<Consistency>,
-    /// Who is to answer. None: the leaders.
+    /// The replicas that serve the scan. None: the leaders.
     #[uniffi(default = None)]
     pub prefer: Option<Prefer>,
 }
 
 impl ScanOptions {
-    /// The same for the core.
+    /// Converts to the core's options.
     ///
     /// # Errors
     /// `InvalidArgument` for a negative number.
@@ -303,8 +299,8 @@ impl ScanOptions {
             end: self.end.map(Into::into),
             reverse: self.reverse,
             keys_only: self.keys_only,
-            limit: given_if_any("limit", self.limit)?,
-            timeout: self.timeout_ms.map(|given| time("timeout", given)).transpose()?,
+            limit: narrow_optional("limit", self.limit)?,
+            timeout: optional_time("timeout", self.timeout_ms)?,
             consistency: self.consistency.map(Into::into).unwrap_or_default(),
             prefer: self.prefer.map(Into::into).unwrap_or_default(),
         })

@@ -11,17 +11,17 @@ use crate::error::CallError;
 /// Where to panic.
 #[derive(Clone, Copy, Debug, uniffi::Enum)]
 pub enum Place {
-    /// Where only uniffi is left to notice.
+    /// At the FFI boundary, where only uniffi catches it.
     Border,
-    /// Where a call begins.
+    /// While starting an operation.
     Start,
-    /// In the middle of the core.
+    /// Inside the core.
     Core,
 }
 
-/// Panics. No program has a use for this.
+/// Panics. For tests only.
 #[uniffi::export]
-#[expect(clippy::panic, reason = "it is there to panic")]
+#[expect(clippy::panic, reason = "tests panic handling")]
 pub async fn panic(client: Arc<ClientHandle>, place: Place) -> Result<(), CallError> {
     match place {
         Place::Border => panic!("on purpose"),

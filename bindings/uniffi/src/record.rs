@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use kvcore::api::Bytes;
+use kvcore::api::{self, Bytes};
 
-use crate::number::{milliseconds, shown};
+use crate::number::{milliseconds, to_i64};
+use crate::options::Consistency;
 
 /// Converts a value of the core to its exported type.
 pub(crate) trait Export<T> {
@@ -23,7 +24,7 @@ macro_rules! export {
     )*};
 }
 
-export!(shown: u8 => i64, u16 => i64, u32 => i64, u64 => i64, usize => i64);
+export!(to_i64: u8 => i64, u16 => i64, u32 => i64, u64 => i64, usize => i64);
 export!(Into::into: () => (), bool => bool, u8 => u8, i64 => i64, f64 => f64, String => String);
 export!(Vec::from: Bytes => Vec<u8>);
 export!(milliseconds: Duration => i64);
@@ -37,5 +38,26 @@ impl<T, S: Export<T>> Export<Vec<T>> for Vec<S> {
 impl<T, S: Export<T>> Export<Option<T>> for Option<S> {
     fn export(self) -> Option<T> {
         self.map(S::export)
+    }
+}
+
+/// A value, and the revision that wrote it.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct Entry {
+    /// The value.
+    pub value: Vec<u8>,
+    /// The revision of its partition when it was written.
+    pub revision: i64,
+    /// The consistency level of the read; at least the requested one.
+    pub consistency: Consistency,
+}
+
+impl From<api::Entry> for Entry {
+    fn from(entry: api::Entry) -> Entry {
+        Entry {
+            value: entry.value.into(),
+            revision: to_i64(entry.revision),
+            consistency: entry.consistency.into(),
+        }
     }
 }

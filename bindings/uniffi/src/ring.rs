@@ -2,13 +2,13 @@
 
 use kvcore::api;
 
-use crate::number::{given_if_any, part, shown, thousandths, time};
+use crate::number::{fraction, narrow_optional, thousandths, time, to_i64};
 use crate::record::Export;
 
-/// A node that is not there yet, to ask what would move if it came.
+/// A hypothetical new node, for previewing a rebalance plan.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct Newcomer {
-    /// Its share against others, 0.01 to 100.
+    /// Its relative share of the data, 0.01 to 100.
     #[uniffi(default = 1.0)]
     pub weight: f64,
     /// Its failure zone.
@@ -22,35 +22,34 @@ impl From<Newcomer> for api::Newcomer {
     }
 }
 
-/// How eagerly a cluster moves replicas; the same on every node.
+/// Cluster-wide settings for rebalancing and dead node detection.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct Tuning {
-    /// Replicas on their way to one node at a time.
+    /// The limit on concurrent replica moves to one node.
     pub moves_per_node: i64,
-    /// Bytes a second that each node sends of replicas; 0: each node's own rate.
+    /// Each node's rate limit for sending replicas, in bytes per second; 0: the node's own setting.
     pub move_rate: i64,
-    /// Whether no more moves are to begin; those under way are finished.
+    /// Whether new moves are paused. Moves in flight still finish.
     pub paused: bool,
-    /// How long a node may be silent before its replicas are made anew on others.
+    /// How long a node may be unreachable before its replicas are rebuilt elsewhere.
     pub dead_node_timeout_ms: i64,
-    /// When so large a part of the living members cannot be reached at once, none of them is taken for dead: more likely
-    /// it is the network.
+    /// If this fraction of live members is unreachable at once, none is declared dead: a network fault is more likely.
     pub max_dead_fraction: f64,
 }
 
 impl Export<Tuning> for api::Tuning {
     fn export(self) -> Tuning {
         Tuning {
-            moves_per_node: shown(self.moves_per_node),
-            move_rate: shown(self.move_rate),
+            moves_per_node: to_i64(self.moves_per_node),
+            move_rate: to_i64(self.move_rate),
             paused: self.paused,
-            dead_node_timeout_ms: shown(self.dead_node_timeout_ms),
-            max_dead_fraction: part(self.max_dead_milli),
+            dead_node_timeout_ms: to_i64(self.dead_node_timeout_ms),
+            max_dead_fraction: fraction(self.max_dead_milli),
         }
     }
 }
 
-/// A change of some of [`Tuning`]; what is None stays.
+/// A partial update of [`Tuning`]. Fields that are None keep their value.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct TuningChange {
     /// 1 to 64.
@@ -59,28 +58,28 @@ pub struct TuningChange {
     /// 1 MiB to just below 4 GiB, or 0.
     #[uniffi(default = None)]
     pub move_rate: Option<i64>,
-    /// Whether no more moves are to begin.
+    /// Whether new moves are paused.
     #[uniffi(default = None)]
     pub paused: Option<bool>,
     /// A second to a day.
     #[uniffi(default = None)]
     pub dead_node_timeout_ms: Option<i64>,
-    /// 0.001 to 1.001, which is never.
+    /// 0.001 to 1.001; the maximum disables the check.
     #[uniffi(default = None)]
     pub max_dead_fraction: Option<f64>,
 }
 
 impl TuningChange {
-    /// The same for the core, which judges it.
+    /// Converts the settings to the core's types. The core checks their ranges.
     ///
     /// # Errors
-    /// `InvalidArgument` for what the core's types cannot hold.
+    /// `InvalidArgument` for a value that the core's types cannot hold.
     pub(crate) fn retune(self) -> api::Result<api::Retune> {
-        let timeout = self.dead_node_timeout_ms.map(|given| time("dead_node_timeout", given));
-        let fraction = self.max_dead_fraction.map(|given| thousandths("max_dead_fraction", given));
+        let timeout = self.dead_node_timeout_ms.map(|value| time("dead_node_timeout", value));
+        let fraction = self.max_dead_fraction.map(|value| thousandths("max_dead_fraction", value));
         Ok(api::Retune {
-            moves_per_node: given_if_any("moves_per_node", self.moves_per_node)?,
-            move_rate: given_if_any("move_rate", self.move_rate)?,
+            moves_per_node: narrow_optional("moves_per_node", self.moves_per_node)?,
+            move_rate: narrow_optional("move_rate", self.move_rate)?,
             paused: self.paused,
             dead_node_timeout_ms: timeout.transpose()?.map(|time| time.as_millis() as u64),
             max_dead_milli: fraction.transpose()?,

@@ -8,7 +8,7 @@ use crate::call::{Cancel, call};
 use crate::client::ClientHandle;
 use crate::error::CallError;
 use crate::many::Read;
-use crate::number::given_if_any;
+use crate::number::narrow_optional;
 use crate::options::CallOptions;
 
 /// A partial update of `Scaling`. Fields that are None keep their value.
@@ -29,16 +29,16 @@ impl ScalingChange {
     /// Converts the settings to the core's types. The core checks their ranges.
     pub(crate) fn rescale(self) -> api::Result<api::Rescale> {
         let mut change = api::Rescale::default();
-        change.replication_factor = given_if_any("replication_factor", self.replication_factor)?;
+        change.replication_factor = narrow_optional("replication_factor", self.replication_factor)?;
         change.auto_split = self.auto_split;
-        change.split_size = given_if_any("split_size", self.split_size)?;
+        change.split_size = narrow_optional("split_size", self.split_size)?;
         Ok(change)
     }
 }
 
 #[uniffi::export]
 impl ClientHandle {
-    /// Like `get_many`, but only the keys of one current partition are read at one moment.
+    /// Like `get_many`, but only the keys of one current partition share a point-in-time view.
     #[uniffi::method(default(cancel = None))]
     pub async fn get_many_by_partition(
         &self,

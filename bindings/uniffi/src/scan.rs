@@ -8,22 +8,16 @@ use crate::call::{Cancel, call};
 use crate::error::CallError;
 use crate::number;
 
-/// All keys of a range, in their order, page by page. Calls wait for each other.
+/// A paged scan of a range in key order. Concurrent calls are serialized.
 #[derive(uniffi::Object)]
-pub struct ScanHandle(Scan);
-
-impl ScanHandle {
-    pub(crate) fn new(scan: Scan) -> ScanHandle {
-        ScanHandle(scan)
-    }
-}
+pub struct ScanHandle(pub(crate) Scan);
 
 /// A key with its value.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct Pair {
     /// The key.
     pub key: Vec<u8>,
-    /// Its value; empty where only keys are asked for.
+    /// Its value; empty in a keys-only scan.
     pub value: Vec<u8>,
     /// The revision that wrote it.
     pub revision: i64,
@@ -34,15 +28,15 @@ impl From<api::Pair> for Pair {
         Pair {
             key: pair.key.into(),
             value: pair.value.into(),
-            revision: number::shown(pair.revision),
+            revision: number::to_i64(pair.revision),
         }
     }
 }
 
 #[uniffi::export]
 impl ScanHandle {
-    /// The next pairs, up to about a thousand of them; none at the end. After an error, or when given up, it can be
-    /// called again and goes on where it was.
+    /// The next page, of up to about 1,000 pairs; empty at the end. After an error or a cancellation, another call
+    /// resumes at the same position.
     #[uniffi::method(default(cancel = None))]
     pub async fn next(&self, cancel: Option<Arc<Cancel>>) -> Result<Vec<Pair>, CallError> {
         let pairs = call(cancel, || Ok(self.0.next())).await?;

@@ -42,7 +42,7 @@ impl TryFrom<Check> for api::Check {
     fn try_from(check: Check) -> api::Result<api::Check> {
         Ok(match check {
             Check::Revision { key, revision } => {
-                api::Check::revision(Bytes::from(key), number::given("revision", revision)?)
+                api::Check::revision(Bytes::from(key), number::narrow("revision", revision)?)
             }
             Check::Range { start, end } => {
                 api::Check::range(Bytes::from(start), end.map(Bytes::from))
@@ -71,7 +71,7 @@ impl TransactionHandle {
     }
 
     /// Converts an argument of a write. If that fails, the other writes must not commit either.
-    fn converted<T>(&self, argument: impl TryInto<T, Error = api::Error>) -> api::Result<T> {
+    fn convert_or_fail<T>(&self, argument: impl TryInto<T, Error = api::Error>) -> api::Result<T> {
         argument
             .try_into()
             .inspect_err(|error| self.0.fail(api::Error::new(error.kind(), error.to_string())))
@@ -120,7 +120,7 @@ impl TransactionHandle {
 
     /// Buffers a put of a key that expires.
     pub fn put_with(&self, key: Vec<u8>, value: Vec<u8>, expiry: Expiry) -> Result<(), CallError> {
-        Ok(guard(|| self.0.put_with(key.into(), value.into(), self.converted(expiry)?))?)
+        Ok(guard(|| self.0.put_with(key.into(), value.into(), self.convert_or_fail(expiry)?))?)
     }
 
     /// Reads an integer, buffers its sum with `by` and returns that.
@@ -132,12 +132,12 @@ impl TransactionHandle {
         ttl: TtlOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<i64, CallError> {
-        call(cancel, || Ok(self.0.increment(key.into(), by, self.converted(ttl)?))).await
+        call(cancel, || Ok(self.0.increment(key.into(), by, self.convert_or_fail(ttl)?))).await
     }
 
     /// Makes the commit depend on a lock.
     pub fn fence(&self, fence: Fence) -> Result<(), CallError> {
-        Ok(guard(|| self.0.fence(self.converted(fence)?))?)
+        Ok(guard(|| self.0.fence(self.convert_or_fail(fence)?))?)
     }
 
     /// Buffers a delete.
@@ -153,7 +153,7 @@ impl TransactionHandle {
         delay_ms: i64,
     ) -> Result<String, CallError> {
         let delay =
-            number::time("delay", delay_ms).inspect_err(|error| self.0.fail(error.again()))?;
+            number::time("delay", delay_ms).inspect_err(|error| self.0.fail(error.duplicate()))?;
         Ok(guard(|| self.0.enqueue(queue.into(), value.into(), delay))?)
     }
 

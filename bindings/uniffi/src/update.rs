@@ -8,27 +8,21 @@ use crate::call::{Cancel, call};
 use crate::error::CallError;
 use crate::number;
 
-/// A value read, made into another one by the other language, and put in its place. It is given up with its handle.
+/// A read-modify-write whose new value the host language computes. Freeing the handle cancels it.
 #[derive(uniffi::Object)]
-pub struct UpdateHandle(Update);
+pub struct UpdateHandle(pub(crate) Update);
 
-impl UpdateHandle {
-    pub(crate) fn new(update: Update) -> UpdateHandle {
-        UpdateHandle(update)
-    }
-}
-
-/// What an update comes to next.
+/// The next step of an update.
 #[derive(Clone, Debug, uniffi::Enum)]
 pub enum Step {
-    /// A value to make another one of.
+    /// The caller must compute a new value from the current one.
     Found {
         /// The value; None if the key is absent.
         value: Option<Vec<u8>>,
     },
-    /// It is over.
+    /// The update is complete.
     Over {
-        /// The new revision; None if nothing was to be changed.
+        /// The new revision; None if the key was left unchanged.
         revision: Option<i64>,
     },
 }
@@ -37,15 +31,15 @@ impl From<api::Step> for Step {
     fn from(step: api::Step) -> Step {
         match step {
             api::Step::Found(found) => Step::Found { value: found.map(|entry| entry.value.into()) },
-            api::Step::Over(revision) => Step::Over { revision: revision.map(number::shown) },
+            api::Step::Over(revision) => Step::Over { revision: revision.map(number::to_i64) },
         }
     }
 }
 
 #[uniffi::export]
 impl UpdateHandle {
-    /// Hands in what was made of the value that was found last, None for nothing, and goes on: to the next value, if
-    /// somebody else has changed the key meanwhile, or to the end. The first time there is nothing to hand in.
+    /// Submits the new value: None on the first call, or to leave the key unchanged. Returns the current value on the
+    /// first call and after a conflict, and otherwise the result.
     #[uniffi::method(default(cancel = None))]
     pub async fn next(
         &self,

@@ -13,7 +13,7 @@ use crate::error::CallError;
 use crate::number;
 use crate::options::CallOptions;
 
-/// What to watch, and where to start.
+/// The keys and start position of a watch.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct WatchOptions {
     /// One key. Exactly one of `key` and `prefix` must be set.
@@ -26,21 +26,21 @@ pub struct WatchOptions {
     pub mark_synced: bool,
     /// Resume after the event with this cursor.
     pub cursor: Option<String>,
-    /// How long opening may take. None: the client's timeout.
+    /// The timeout for opening the watch. None: the client's.
     pub timeout_ms: Option<i64>,
 }
 
 impl TryFrom<WatchOptions> for api::WatchOptions {
     type Error = api::Error;
 
-    fn try_from(given: WatchOptions) -> api::Result<api::WatchOptions> {
+    fn try_from(value: WatchOptions) -> api::Result<api::WatchOptions> {
         let mut options = api::WatchOptions::default();
-        options.key = given.key.map(Into::into);
-        options.prefix = given.prefix.map(Into::into);
-        options.initial = given.initial;
-        options.mark_synced = given.mark_synced;
-        options.cursor = given.cursor;
-        options.timeout = number::time_if_any("timeout", given.timeout_ms)?;
+        options.key = value.key.map(Into::into);
+        options.prefix = value.prefix.map(Into::into);
+        options.initial = value.initial;
+        options.mark_synced = value.mark_synced;
+        options.cursor = value.cursor;
+        options.timeout = number::optional_time("timeout", value.timeout_ms)?;
         Ok(options)
     }
 }
@@ -65,7 +65,7 @@ impl From<api::Event> for Event {
         Event {
             key: event.key.to_vec(),
             value: event.value.take().map(Into::into),
-            revision: number::shown(event.revision),
+            revision: number::to_i64(event.revision),
             synced: event.synced,
             cursor: Arc::new(CursorHandle(event)),
         }

@@ -32,20 +32,20 @@ pub struct WorkerSettings {
 impl WorkerSettings {
     fn into_options(self) -> api::Result<api::WorkerOptions> {
         let mut options = api::WorkerOptions::default();
-        for (name, given, count) in [
+        for (name, value, count) in [
             ("concurrency", self.concurrency, &mut options.concurrency),
             ("max_attempts", self.max_attempts, &mut options.max_attempts),
         ] {
-            *count = number::given_if_any(name, given)?.unwrap_or(*count);
+            *count = number::narrow_optional(name, value)?.unwrap_or(*count);
         }
-        for (name, given, time) in [
+        for (name, value, time) in [
             ("ttl", self.ttl_ms, &mut options.ttl),
             ("backoff", self.backoff_ms, &mut options.backoff),
             ("max_backoff", self.max_backoff_ms, &mut options.max_backoff),
             ("time_limit", self.time_limit_ms, &mut options.time_limit),
             ("stop_timeout", self.stop_timeout_ms, &mut options.stop_timeout),
         ] {
-            *time = number::time_if_any(name, given)?.unwrap_or(*time);
+            *time = number::optional_time(name, value)?.unwrap_or(*time);
         }
         Ok(options)
     }

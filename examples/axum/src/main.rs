@@ -22,16 +22,16 @@ const GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Parser)]
 struct Settings {
-    /// Where this instance serves HTTP
+    /// HTTP listen address
     #[arg(long)]
     http: SocketAddr,
-    /// Where it listens for the other instances
+    /// Listen address for the other instances
     #[arg(long)]
     listen: SocketAddr,
     /// The addresses of all instances, or one name for them
     #[arg(long, required = true, value_delimiter = ',')]
     join: Vec<String>,
-    /// Its data directory, which need not outlive it
+    /// Data directory, which may be ephemeral
     #[arg(long)]
     data_dir: PathBuf,
 }

@@ -29,7 +29,7 @@ impl Instance {
         Instance { process: process.unwrap(), http, _disk: disk }
     }
 
-    /// Returns the first response that does not ask for a repetition.
+    /// Sends a request, and retries while the response is 503.
     fn request(&self, request: &str, body: &str) -> String {
         eventually(TIMEOUT, request, || {
             let (mut stream, mut response) = (TcpStream::connect(&self.http)?, String::new());
@@ -48,7 +48,7 @@ impl Instance {
 
     fn stop(&mut self) {
         kill(Pid::from_raw(self.process.id().cast_signed()), Signal::SIGTERM).unwrap();
-        let exit = || self.process.try_wait().unwrap().ok_or("it runs");
+        let exit = || self.process.try_wait().unwrap().ok_or("still running");
         assert!(eventually(TIMEOUT, "the exit", exit).success());
     }
 }

@@ -62,9 +62,9 @@ impl Child {
     /// Ends the child and its descendants with SIGTERM and, if necessary, SIGKILL.
     pub fn terminate(&mut self) {
         self.send_to_all(Signal::TERM);
-        let begun = Instant::now();
-        while self.reap() && begun.elapsed() < 2 * GRACE {
-            if begun.elapsed() >= GRACE {
+        let started = Instant::now();
+        while self.reap() && started.elapsed() < 2 * GRACE {
+            if started.elapsed() >= GRACE {
                 self.send_to_all(Signal::KILL);
             }
             thread::sleep(POLL);
@@ -110,7 +110,7 @@ impl Session {
     }
 
     /// Records an item of [`exited`], if it is about this child.
-    pub fn note_exit(&mut self, pid: Pid, status: u8) {
+    pub fn record_exit(&mut self, pid: Pid, status: u8) {
         if pid == self.leader {
             self.status.get_or_insert(status);
         }
@@ -140,7 +140,7 @@ impl Session {
             let signal = if is_first { Signal::TERM } else { Signal::KILL };
             for group in &groups {
                 if let Err(error) = kill_process_group(*group, signal) {
-                    tracing::debug!(?group, %error, "cannot signal a process group");
+                    tracing::debug!(group = group.as_raw_nonzero().get(), %error, "cannot signal a process group");
                 }
             }
         }
@@ -195,7 +195,7 @@ pub fn signal_status(number: i32) -> u8 {
 
 fn send(pid: Pid, signal: Signal) {
     if let Err(error) = kill_process(pid, signal) {
-        tracing::debug!(?pid, %error, "cannot signal a process");
+        tracing::debug!(pid = pid.as_raw_nonzero().get(), %error, "cannot signal a process");
     }
 }
 

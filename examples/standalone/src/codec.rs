@@ -49,7 +49,7 @@ impl Record {
     }
 }
 
-/// How lines are written.
+/// The line format.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub enum Format {
     /// One JSON object per line: key, value, revision
@@ -59,10 +59,10 @@ pub enum Format {
 }
 
 impl Format {
-    /// Adds the line of a pair to a text, with its newline, and without the value if only keys are wanted.
+    /// Appends a pair as a line, including the newline.
     ///
     /// # Errors
-    /// `Internal`; a defect.
+    /// `Internal`, which indicates a bug.
     pub fn write(self, pair: &Pair, keys_only: bool, text: &mut Vec<u8>) -> Result<()> {
         self.line(pair, (!keys_only).then_some(&pair.value), None, text)
     }
@@ -111,9 +111,9 @@ impl Format {
             }
             Format::Json => {
                 let ttl_ms = ttl_ms.map(Into::into);
-                let object = Object { ttl_ms, ..Object::of(&pair.key, value, pair.revision) };
+                let object = Object { ttl_ms, ..Object::new(&pair.key, value, pair.revision) };
                 serde_json::to_writer(&mut *text, &object).map_err(|error| {
-                    Error::internal("a pair cannot be written as json").because(error)
+                    Error::internal("a pair cannot be encoded as JSON").because(error)
                 })?;
             }
         }
@@ -124,11 +124,11 @@ impl Format {
     /// The record of a line, which is given without its newline.
     ///
     /// # Errors
-    /// What is wrong with the line.
+    /// Why the line is invalid.
     pub fn read(self, line: &[u8]) -> Result<Record, String> {
         let line = utf8(line)?;
         let record = match self {
-            Format::Tsv => separated(line)?,
+            Format::Tsv => parse_tsv(line)?,
             Format::Json => serde_json::from_str::<Object>(line)
                 .map_err(|error| json_error(&error))?
                 .record()?,
@@ -151,7 +151,7 @@ pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
     })
 }
 
-/// A pair as JSON has it. What is no UTF-8 has another name, and is in base64.
+/// The JSON form of a pair. Data that is not UTF-8 goes in the `_base64` fields.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Object {
@@ -171,17 +171,17 @@ pub struct Object {
 }
 
 impl Object {
-    /// That of a key, and of its value if that is wanted.
-    pub fn of(key: &Bytes, value: Option<&Bytes>, revision: u64) -> Object {
-        let (key, key_base64) = texts(key);
-        let (value, value_base64) = value.map(|value| texts(value)).unwrap_or_default();
+    /// Encodes a key and an optional value.
+    pub fn new(key: &Bytes, value: Option<&Bytes>, revision: u64) -> Object {
+        let (key, key_base64) = text_or_base64(key);
+        let (value, value_base64) = value.map(|value| text_or_base64(value)).unwrap_or_default();
         Object { key, key_base64, value, value_base64, revision: Some(revision), ttl_ms: None }
     }
 
     /// The object of an input record, which has no revision.
-    pub fn of_record(record: &Record) -> Object {
+    pub fn from_record(record: &Record) -> Object {
         let ttl_ms = record.ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok()).map(Into::into);
-        Object { revision: None, ttl_ms, ..Object::of(&record.key, Some(&record.value), 0) }
+        Object { revision: None, ttl_ms, ..Object::new(&record.key, Some(&record.value), 0) }
     }
 
     /// Decodes the fields.
@@ -209,7 +209,7 @@ impl Object {
 /// Adds bytes to a JSON object: as the field `name` if they are UTF-8, and otherwise as `name_base64`.
 pub fn with_bytes(mut object: serde_json::Value, name: &str, bytes: &[u8]) -> serde_json::Value {
     if let Some(fields) = object.as_object_mut() {
-        match texts(bytes) {
+        match text_or_base64(bytes) {
             (Some(text), _) => fields.insert(name.into(), text.into()),
             (None, base64) => fields.insert(format!("{name}_base64"), base64.into()),
         };
@@ -218,7 +218,7 @@ pub fn with_bytes(mut object: serde_json::Value, name: &str, bytes: &[u8]) -> se
 }
 
 /// Bytes as text, or else in base64.
-fn texts(bytes: &[u8]) -> (Option<String>, Option<String>) {
+fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match str::from_utf8(bytes) {
         Ok(text) => (Some(text.to_owned()), None),
         Err(_) => (None, Some(BASE64.encode(bytes))),
@@ -252,14 +252,14 @@ fn value_text<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, D::
     field.deserialize_any(Text("value"))
 }
 
-/// The message of a JSON error, with its column but without its line, which the caller knows better.
+/// The message of a JSON error, with its column but without its line, which the caller adds.
 pub fn json_error(error: &serde_json::Error) -> String {
     let message = error.to_string();
-    let what = message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what);
-    format!("{what}, at column {}", error.column())
+    let cause = message.rsplit_once(" at line ").map_or(message.as_str(), |(cause, _)| cause);
+    format!("{cause}, at column {}", error.column())
 }
 
-fn separated(line: &str) -> Result<Record, String> {
+fn parse_tsv(line: &str) -> Result<Record, String> {
     let (key, value) = line.split_once('\t').ok_or("no tab found; expected KEY TAB VALUE")?;
     let (value, ttl) = match value.split_once('\t') {
         None => (value, None),
@@ -312,17 +312,19 @@ pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(byte) = rest.next() {
-        let meant = match byte {
-            b'\\' => escaped(&mut rest).ok_or("a backslash is not followed by t, n, \\ or xHH")?,
+        let decoded = match byte {
+            b'\\' => {
+                decode_escape(&mut rest).ok_or("a backslash is not followed by t, n, \\ or xHH")?
+            }
             byte => byte,
         };
-        bytes.push(meant);
+        bytes.push(decoded);
     }
     Ok(bytes)
 }
 
-/// The byte that is meant by what follows a backslash.
-fn escaped(rest: &mut str::Bytes<'_>) -> Option<u8> {
+/// Decodes the escape sequence after a backslash.
+fn decode_escape(rest: &mut str::Bytes<'_>) -> Option<u8> {
     match rest.next()? {
         b't' => Some(b'\t'),
         b'n' => Some(b'\n'),

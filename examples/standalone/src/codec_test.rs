@@ -19,19 +19,20 @@ fn read(format: Format, line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
     format.read(line.as_bytes()).map(|record| (record.key.to_vec(), record.value.to_vec()))
 }
 
-/// Bytes as they are stored: mostly text, with all that lines have a meaning for, or anything at all.
-fn bytes(least: usize) -> impl Strategy<Value = Vec<u8>> {
-    let telling = prop::sample::select(b"\t\n\r\\tnx0\"{}\0\x7f\xc3\xa4\xf0\x9f\xff".to_vec());
+/// Generates arbitrary bytes, bytes that are special in the line formats, or valid UTF-8.
+fn bytes(min_len: usize) -> impl Strategy<Value = Vec<u8>> {
+    let special = prop::sample::select(b"\t\n\r\\tnx0\"{}\0\x7f\xc3\xa4\xf0\x9f\xff".to_vec());
     prop_oneof![
-        vec(any::<u8>(), least..200),
-        vec(telling, least..200),
-        vec(any::<char>(), least..50).prop_map(|text| text.iter().collect::<String>().into_bytes()),
+        vec(any::<u8>(), min_len..200),
+        vec(special, min_len..200),
+        vec(any::<char>(), min_len..50)
+            .prop_map(|text| text.iter().collect::<String>().into_bytes()),
     ]
 }
 
 proptest! {
     #[test]
-    fn any_bytes_come_back_as_they_were(key in bytes(1), value in bytes(0)) {
+    fn arbitrary_bytes_round_trip(key in bytes(1), value in bytes(0)) {
         for format in [Format::Tsv, Format::Json] {
             let text = written(format, &key, &value);
             let line = text.strip_suffix('\n').unwrap();
@@ -52,7 +53,7 @@ proptest! {
 }
 
 #[test]
-fn lines_are_as_the_help_says() {
+fn lines_have_the_documented_format() {
     let tsv = |key: &[u8], value: &[u8]| written(Format::Tsv, key, value);
     assert_eq!(tsv(b"a", b"1"), "a\t1\n");
     assert_eq!(tsv(b"a\tb\nc\\d\re", b""), "a\\tb\\nc\\\\d\re\t\n");
@@ -75,18 +76,18 @@ fn a_dump_escapes_carriage_returns_and_a_leading_byte_order_mark() {
 }
 
 #[test]
-fn keys_may_stand_alone() {
-    let alone = |format: Format| {
+fn keys_only_omits_the_value() {
+    let key_only = |format: Format| {
         let mut text = Vec::new();
         format.write(&pair(b"a\t", b""), true, &mut text).unwrap();
         String::from_utf8(text).unwrap()
     };
-    assert_eq!(alone(Format::Tsv), "a\\t\n");
-    assert_eq!(alone(Format::Json), "{\"key\":\"a\\t\",\"revision\":7}\n");
+    assert_eq!(key_only(Format::Tsv), "a\\t\n");
+    assert_eq!(key_only(Format::Json), "{\"key\":\"a\\t\",\"revision\":7}\n");
 }
 
 #[test]
-fn what_is_wrong_with_a_line_is_said() {
+fn errors_describe_the_invalid_line() {
     for (line, word) in [
         ("", "no tab"),
         ("key", "no tab"),

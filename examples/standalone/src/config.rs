@@ -17,6 +17,7 @@ use toml::{Spanned, Value};
 
 use crate::args::environment::variable;
 use crate::args::seconds::Seconds;
+use crate::errors::bad_file;
 use crate::logging::LogFormat;
 
 const DATA_DIR: &str = "data_dir";
@@ -38,14 +39,10 @@ impl Settings {
     /// # Errors
     /// `InvalidArgument` naming the file, if it is unreadable or has invalid syntax, an unknown key or a bad value.
     pub fn read(file: &Path) -> Result<Settings> {
-        let text = std::fs::read_to_string(file).map_err(|error| {
-            Error::new(Kind::InvalidArgument, "config file cannot be read")
-                .with("file", file.display())
-                .because(error)
-        })?;
+        let text = std::fs::read_to_string(file)
+            .map_err(|error| bad_file(file, "config file cannot be read").because(error))?;
         let invalid = |reason: &str, offset: Option<usize>| {
-            let error = Error::new(Kind::InvalidArgument, format!("invalid config file: {reason}"))
-                .with("file", file.display());
+            let error = bad_file(file, format!("invalid config file: {reason}"));
             match offset.and_then(|offset| text.get(..offset)) {
                 Some(before) => error.with("line", before.matches('\n').count() + 1),
                 None => error,

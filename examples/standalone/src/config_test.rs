@@ -67,8 +67,8 @@ const EVERYTHING: &str = r#"
 "#;
 
 #[test]
-fn a_file_says_what_flags_say() {
-    let said = flags(&[
+fn the_file_and_flags_are_equivalent() {
+    let from_flags = flags(&[
         "--listen=127.0.0.1:1",
         "--advertise=here:2",
         "--data-dir=/data",
@@ -113,7 +113,7 @@ fn a_file_says_what_flags_say() {
         "--disable-request-metrics=true",
         "--log-format=json",
     ]);
-    assert_eq!(file(EVERYTHING).unwrap(), said);
+    assert_eq!(file(EVERYTHING).unwrap(), from_flags);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_bad_variable_is_named() {
 }
 
 #[test]
-fn every_flag_is_a_key_of_the_file_and_the_other_way_round() {
+fn flags_and_file_keys_match() {
     let error = file("no_such_key = 1").unwrap_err().to_string();
     for flag in Flags::command().get_arguments().filter_map(|flag| flag.get_long()) {
         let key = flag.replace('-', "_");
@@ -184,7 +184,7 @@ fn flags_win_over_the_file() {
 }
 
 #[test]
-fn what_nobody_says_has_the_default() {
+fn unset_settings_have_defaults() {
     let config = flags(&[]).over(file("").unwrap()).node_config().unwrap();
     assert_eq!(config.listen, "127.0.0.1:7400");
     assert_eq!(config.data_dir, Some("./distkv-data".into()));
@@ -194,18 +194,18 @@ fn what_nobody_says_has_the_default() {
 }
 
 #[test]
-fn disk_or_memory_is_one_question() {
-    let place = |line: &[&str], text: &str| {
+fn data_dir_and_in_memory_are_overridden_together() {
+    let data_dir = |line: &[&str], text: &str| {
         flags(line).over(file(text).unwrap()).node_config().map(|config| config.config.data_dir)
     };
-    assert_eq!(place(&["--in-memory"], "").unwrap(), None);
-    assert_eq!(place(&["--in-memory"], "data_dir = \"/d\"").unwrap(), None);
-    assert_eq!(place(&["--data-dir=/d"], "in_memory = true").unwrap(), Some("/d".into()));
-    assert_eq!(place(&["--in-memory=false"], "data_dir = \"/d\"").unwrap(), Some("/d".into()));
-    assert_eq!(place(&[], "in_memory = true").unwrap(), None);
+    assert_eq!(data_dir(&["--in-memory"], "").unwrap(), None);
+    assert_eq!(data_dir(&["--in-memory"], "data_dir = \"/d\"").unwrap(), None);
+    assert_eq!(data_dir(&["--data-dir=/d"], "in_memory = true").unwrap(), Some("/d".into()));
+    assert_eq!(data_dir(&["--in-memory=false"], "data_dir = \"/d\"").unwrap(), Some("/d".into()));
+    assert_eq!(data_dir(&[], "in_memory = true").unwrap(), None);
     for error in [
-        place(&["--in-memory", "--data-dir=/d"], "").unwrap_err(),
-        place(&[], "in_memory = true\ndata_dir = \"/d\"").unwrap_err(),
+        data_dir(&["--in-memory", "--data-dir=/d"], "").unwrap_err(),
+        data_dir(&[], "in_memory = true\ndata_dir = \"/d\"").unwrap_err(),
     ] {
         assert_eq!(error.kind(), Kind::InvalidArgument);
         assert!(error.message().contains("data_dir=`/d`"), "{error}");

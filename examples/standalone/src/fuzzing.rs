@@ -9,7 +9,7 @@ use kvcore::api::{Error, Kind, Pair, Result};
 pub use crate::codec::{Format, Record};
 use crate::import::{self, Options, Receiver};
 
-/// What `load` reads from an input before it ends or fails.
+/// The results of parsing an input up to its end or first error.
 #[derive(Debug, Default, PartialEq)]
 pub struct Parsed {
     pub records: Vec<Record>,
@@ -51,7 +51,7 @@ pub fn load(flags: &[&str], input: impl Read) -> (Parsed, Result<&'static str>) 
 /// The file that `dump` writes for these records.
 ///
 /// # Errors
-/// `Internal`; a defect.
+/// `Internal`, which indicates a bug.
 pub fn dump(format: Format, records: &[Record]) -> Result<Vec<u8>> {
     let mut text = Vec::new();
     for Record { key, value, ttl } in records.iter().cloned() {

@@ -17,8 +17,10 @@ mod child;
 mod codec;
 mod commands;
 mod config;
+mod errors;
 #[doc(hidden)]
 pub mod fuzzing;
+mod help;
 mod import;
 mod logging;
 pub mod malloc;
@@ -30,7 +32,9 @@ mod terminal;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use self::commands::{cluster, completion, data, incident, man, recovery, security, serve};
 
 // The path of the released version.
 #[doc(hidden)]
@@ -43,8 +47,8 @@ pub use malloc as memory;
 ///
 /// On a terminal, control characters in keys, values and names are escaped. Piped output is not changed.
 ///
-/// On a terminal, a destructive command says what it affects in which cluster, and asks first; --yes skips that.
-/// Without a terminal it never asks.
+/// On a terminal, a destructive command shows its effect and the cluster, and asks for confirmation; --yes skips that.
+/// Without a terminal it never prompts.
 #[derive(Parser)]
 #[command(name = "distkv", version = kvcore::api::VERSION)]
 struct CommandLine {
@@ -55,24 +59,24 @@ struct CommandLine {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node until SIGTERM or SIGINT, or until it has left the cluster.
-    Serve(commands::serve::Serve),
+    Serve(serve::Serve),
     /// Set the value of a key, and print the new revision.
-    Put(commands::data::kv::Put),
+    Put(data::kv::Put),
     /// Print the value of a key and a newline; exit 1 if there is none.
-    Get(commands::data::kv::Get),
+    Get(data::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
-    Delete(commands::data::kv::Delete),
+    Delete(data::kv::Delete),
     /// Print or change the time until a key expires; exit 1 if it is absent.
     ///
     /// Prints the remaining seconds, or `never`. A key with a lease has the remaining time of its lease. --set and
     /// --clear keep the value and the revision, and print the new TTL.
-    Ttl(commands::data::ttl::Ttl),
+    Ttl(data::ttl::Ttl),
     /// Print the changes of a key or a prefix as they happen.
     ///
     /// Each line is `put` TAB KEY TAB VALUE or `delete` TAB KEY, escaped as by `scan`. On a terminal, control
     /// characters are escaped too. Changes are ordered per key, and continue across failovers. The exit status is 0
     /// after SIGINT, SIGTERM or the closing of the pipe, and 1 if the history after a cursor is no longer available.
-    Watch(commands::data::watch::Watch),
+    Watch(data::watch::Watch),
     /// Run a command while holding a lock.
     ///
     /// COMMAND runs without a shell. Its environment has the fencing token in DISTKV_LOCK_TOKEN, and the argument
@@ -86,39 +90,39 @@ enum Command {
     /// The exit status is that of COMMAND, or 128 plus the number of the signal that ended it or the wait for the
     /// lock. It is 1 if the lock was not acquired or may have been lost, 126 if COMMAND cannot be run, and 127 if
     /// it is not found.
-    Lock(commands::data::lock::Lock),
+    Lock(data::lock::Lock),
     /// Add, run and inspect the jobs of a queue.
     #[command(subcommand)]
-    Queue(commands::data::queue::Queue),
+    Queue(data::queue::Queue),
     /// Keep related keys in one partition.
     ///
     /// The last byte of PREFIX separates segments. After `colocate user/ --segments 1`, everything under user/7/ is
     /// a group, and a scan, count, watch or transaction within it involves one partition. Needs the admin role, and
     /// a prefix that has no keys and overlaps no other rule. The rule is permanent, and repeating it succeeds.
-    Colocate(commands::data::colocate::Colocate),
+    Colocate(data::colocate::Colocate),
     /// Print the rules that `colocate` has declared, oldest first.
     ///
     /// Each line is PREFIX TAB SEGMENTS, escaped as by `scan`.
-    Colocations(commands::data::colocate::Colocations),
+    Colocations(data::colocate::Colocations),
     /// Apply writes atomically if all checks hold.
     ///
     /// Checks and writes can be repeated, and writes are applied in command-line order. Prints a line per write:
     /// the new revision for a put, and `deleted` or `absent` for a delete. If a check fails, nothing is written, the
     /// error names the check, and the exit status is 1.
-    Commit(commands::data::commit::Commit),
+    Commit(data::commit::Commit),
     /// Add to a decimal integer atomically, and print the new value; an absent key counts as 0.
-    Increment(commands::data::kv::Increment),
+    Increment(data::kv::Increment),
     /// Print the number of keys with a prefix.
-    Count(commands::data::prefix::Count),
+    Count(data::prefix::Count),
     /// Remove all keys with a prefix, and print their number.
     ///
     /// This is not atomic: after an error, some of the keys may have been removed.
-    DeletePrefix(commands::data::prefix::DeletePrefix),
+    DeletePrefix(data::prefix::DeletePrefix),
     /// Print key-value pairs in key order.
     ///
     /// Each line is KEY TAB VALUE. Tabs are escaped as \t, newlines as \n, backslashes as \\ and non-UTF-8 bytes
     /// as \xHH. With --json each line is an object, and non-UTF-8 data appears as key_base64 or value_base64.
-    Scan(commands::data::scan::Scan),
+    Scan(data::scan::Scan),
     /// Export key-value pairs in key order, for `load`.
     ///
     /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE with CR escaped as \x0d.
@@ -128,7 +132,7 @@ enum Command {
     /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
     ///
     /// A key with a TTL or a lease is written with its remaining time, as ttl_ms.
-    Dump(commands::data::dump::Dump),
+    Dump(data::dump::Dump),
     /// Import key-value pairs from a dump, TSV, CSV, JSON, etcd or Consul, and print their count.
     ///
     /// The format is detected, and --dry-run shows how a file is read. Revisions in the file are ignored. If a key
@@ -138,13 +142,13 @@ enum Command {
     ///
     /// A key with ttl_ms expires that long after it is loaded. The jobs in a dump return to their queues. A dump has
     /// no rules for key groups, so run `colocate` before loading it.
-    Load(commands::data::load::Load),
+    Load(data::load::Load),
     /// Write a backup of the whole cluster at one instant, with its users and roles.
     ///
     /// Needs the role admin or distkv:backup. Writes pause briefly at the start. Leased keys, locks and elections are left out. An
     /// existing backup at DEST is replaced only when the new one is complete. If a node stops meanwhile, a backup to
     /// a file starts over, and one to stdout fails. The summary goes to stderr if DEST is -.
-    Backup(commands::recovery::backup::Backup),
+    Backup(recovery::backup::Backup),
     /// Restore a backup as a new cluster, or one prefix of it into a running cluster.
     ///
     /// With --data-dir, start a node on DIR afterwards and let the others join it. With --online, the data goes
@@ -158,127 +162,132 @@ enum Command {
     ///
     /// --prefix _queues/NAME/ restores that one queue, so jobs that were done since the backup run again. Any other
     /// prefix skips the keys of queues.
-    Restore(commands::recovery::backup::Restore),
-    /// Make a backup from the surviving data directories after a quorum is lost for good.
+    Restore(recovery::backup::Restore),
+    /// Make a backup from the surviving data directories after a quorum is permanently lost.
     ///
     /// Changes nothing in the directories. It first reports which partitions are missing or may lack writes.
     #[cfg(feature = "rocksdb")]
-    Salvage(commands::recovery::salvage::Salvage),
+    Salvage(recovery::salvage::Salvage),
     /// Show the status of the responding node and its cluster.
-    Status(commands::cluster::status::Status),
-    /// Check that every member answers and every replica is up to date; exit 1 if not.
+    Status(cluster::status::Status),
+    /// Check that every member responds and every replica is up to date; exit 1 if not.
     ///
     /// The clock skew, the age of the last backup and any warnings go to stderr, and do not affect the exit status.
-    Health(commands::cluster::health::Check),
+    Health(cluster::health::Check),
     /// Check that every partition keeps a quorum if a node stops; exit 1 if not.
-    OkToStop(commands::cluster::health::OkToStop),
-    /// Show the members, with the replicas and leaders assigned to each; `ring` shows who leads now.
-    Members(commands::data::kv::Members),
+    OkToStop(cluster::health::OkToStop),
+    /// Show the members, with the replicas and leaders assigned to each; `ring` shows the current leaders.
+    Members(data::kv::Members),
     /// Show replicas, leaders and load per node, hot partitions, and the moves and splits in progress.
-    Ring(commands::cluster::ring::Ring),
-    /// Show each partition with its size, request rate and nodes, and the splits that run or wait.
-    Partitions(commands::cluster::split::Partitions),
+    Ring(cluster::ring::Ring),
+    /// Show each partition with its size, request rate and nodes, and running or pending splits.
+    Partitions(cluster::split::Partitions),
     /// Show keys and bytes by sub-prefix, largest first.
     ///
     /// Sizes are those of one uncompressed copy. Each node reads a bounded amount and estimates the rest, which is
-    /// marked with ~. Like `top`, `clients`, `leases` and `locks`, it needs the admin role, and says on
+    /// marked with ~. Like `top`, `clients`, `leases` and `locks`, it needs the admin role, and warns on
     /// stderr if its result is partial.
-    Du(commands::incident::du::Du),
+    Du(incident::du::Du),
     /// Sample the operations on all nodes, and show the busiest users, clients and keys.
-    Top(commands::incident::top::Top),
-    /// Show the connections of clients, those with the most requests first.
-    Clients(commands::incident::clients::Clients),
+    Top(incident::top::Top),
+    /// Show client connections, busiest first.
+    Clients(incident::clients::Clients),
     /// Close a client's connections, and print their number.
     ///
     /// Its calls in flight get half a second to finish. It may connect again at once: to keep it out, revoke its
     /// credentials or set a quota.
-    Disconnect(commands::incident::clients::Disconnect),
-    /// Show the leases with their owners and keys, those that expire last first.
-    Leases(commands::incident::leases::Leases),
-    /// End leases, which deletes their keys, and print their number.
-    RevokeLeases(commands::incident::leases::RevokeLeases),
+    Disconnect(incident::clients::Disconnect),
+    /// Show the leases with their owners and keys, latest expiry first.
+    Leases(incident::leases::Leases),
+    /// Revoke leases, which deletes their keys, and print their number.
+    RevokeLeases(incident::leases::RevokeLeases),
     /// Show the held locks and elections with their holders, ages and waiters.
-    Locks(commands::incident::locks::Locks),
+    Locks(incident::locks::Locks),
     /// Take a lock from its holder, so that the next waiter gets it.
     ///
     /// The holder's fenced writes fail from then on, and it learns of the loss at its next renewal. Until then it
-    /// may go on with work that is not fenced, so stop its process if you can.
-    BreakLock(commands::incident::locks::BreakLock),
+    /// may continue work that is not fenced, so stop its process if you can.
+    BreakLock(incident::locks::BreakLock),
     /// Free the disk space of deleted and overwritten values, one node at a time.
     ///
     /// It rewrites up to all of a node's data, at its --compaction-rate. If this command is interrupted, the current
-    /// node goes on. The exit status is 1 if a node has failed or is down.
-    Compact(commands::incident::compact::Compact),
+    /// node continues. The exit status is 1 if a node has failed or is down.
+    Compact(incident::compact::Compact),
     /// Limit a user's request rate or a prefix's size.
     #[command(subcommand)]
-    Quota(commands::incident::quota::Quota),
+    Quota(incident::quota::Quota),
     /// Split partitions in two, and wait until that is done.
     ///
     /// A partition serves while it is copied, and its writes pause briefly at the end. The split waits while rebalancing
-    /// is paused, or one of the partition's nodes is down or lacks space. It goes on if this command is interrupted;
+    /// is paused, or one of the partition's nodes is down or lacks space. It continues if this command is interrupted;
     /// `tune --auto-split=off` withdraws it if it has not begun. Partitions cannot be merged again.
-    Split(commands::cluster::split::Split),
+    Split(cluster::split::Split),
     /// Show pending splits and replica moves, or simulate other nodes or settings; changes nothing.
-    Plan(commands::cluster::plan::Plan),
+    Plan(cluster::plan::Plan),
     /// Decommission a node: move its replicas to other nodes and wait until it has left.
-    Leave(commands::cluster::leave::Leave),
+    Leave(cluster::leave::Leave),
     /// Remove a permanently failed node; its replicas are rebuilt on other nodes.
-    Remove(commands::cluster::remove::Remove),
+    Remove(cluster::remove::Remove),
     /// Transfer the leadership of a partition to another of its replicas.
     ///
     /// The cluster undoes a transfer that leaves leaders unevenly spread, far from their quorum or outside --leader-zone.
-    Transfer(commands::cluster::transfer::Transfer),
+    Transfer(cluster::transfer::Transfer),
     /// Show or change the replication factor and the settings for splits, rebalancing and dead node detection.
-    Tune(commands::cluster::tune::Tune),
+    Tune(cluster::tune::Tune),
     /// Pause rebalancing; moves and splits in progress still finish.
-    Pause(commands::cluster::tune::Pause),
+    Pause(cluster::tune::SetPaused),
     /// Resume rebalancing.
-    Resume(commands::cluster::tune::Resume),
+    Resume(cluster::tune::SetPaused),
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
-    Upgrade(commands::cluster::upgrade::Upgrade),
+    Upgrade(cluster::upgrade::Upgrade),
     /// Create a CA, and certificates for nodes and clients.
     #[command(subcommand)]
-    Certs(commands::security::certs::Certs),
+    Certs(security::certs::Certs),
     /// Manage users and their roles.
     #[command(subcommand)]
-    User(commands::security::access::User),
+    User(security::access::User),
     /// Manage roles and their permissions on key prefixes.
     #[command(subcommand)]
-    Role(commands::security::access::Role),
+    Role(security::access::Role),
     /// Create and revoke tokens, which identify users without a client certificate.
     #[command(subcommand)]
-    Token(commands::security::access::Token),
+    Token(security::access::Token),
     /// Check a backup, or the data directory of a stopped node; exit 1 on corruption.
     #[cfg(feature = "rocksdb")]
-    Verify(commands::recovery::offline::Verify),
+    Verify(recovery::offline::Verify),
     /// Summarize the data directory of a stopped node.
     #[cfg(feature = "rocksdb")]
-    Inspect(commands::recovery::offline::Inspect),
+    Inspect(recovery::offline::Inspect),
     /// Print a shell completion script.
-    Completion(commands::completion::Completion),
+    Completion(completion::Completion),
     /// Print the main man page, or write all man pages to a directory.
-    Man(commands::man::Manual),
+    Man(man::Manual),
 }
 
 /// Runs a command line, whose first argument is the program name, and returns the exit status.
 ///
 /// Writes to stdout and stderr, and some commands handle signals, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
-    let arguments = args::leading::move_to_command(&CommandLine::command(), arguments);
-    let command = match CommandLine::try_parse_from(&arguments) {
+    let program = help::group_commands(CommandLine::command());
+    let arguments = args::leading::move_to_command(&program, arguments);
+    let parsed = program.try_get_matches_from(&arguments).and_then(|mut matches| {
+        CommandLine::from_arg_matches_mut(&mut matches)
+            .map_err(|error| error.format(&mut CommandLine::command()))
+    });
+    let command = match parsed {
         Ok(line) => line.command,
-        Err(unclear) => {
+        Err(error) => {
             let has_control =
                 |text: &OsString| text.to_string_lossy().contains(terminal::is_control);
-            if unclear.use_stderr() && arguments.iter().any(has_control) {
+            if error.use_stderr() && arguments.iter().any(has_control) {
                 // clap would repeat the argument unescaped.
-                output::report::say(unclear.to_string().trim_end());
+                output::report::eprint_line(error.to_string().trim_end());
             } else {
-                // There is nowhere left to complain to if the streams are closed; the exit code says the rest.
-                drop(unclear.print());
+                // If the stream is closed, the exit status still reports the failure.
+                drop(error.print());
             }
-            return u8::try_from(unclear.exit_code()).unwrap_or(2);
+            return u8::try_from(error.exit_code()).unwrap_or(2);
         }
     };
     let outcome = match command {
@@ -325,8 +334,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Partitions(partitions) => partitions.run(),
         Command::Split(split) => split.run(),
         Command::Tune(tune) => tune.run(),
-        Command::Pause(pause) => pause.run(),
-        Command::Resume(resume) => resume.run(),
+        Command::Pause(pause) => pause.run(true),
+        Command::Resume(resume) => resume.run(false),
         Command::Upgrade(upgrade) => upgrade.run(),
         Command::Certs(certs) => certs.run(),
         Command::User(user) => user.run(),
@@ -345,6 +354,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
 /// Reports the error of a command, if any, and returns its exit status.
 fn finish(outcome: kvcore::api::Result<u8>) -> u8 {
     let error = outcome.as_ref().err().map(|error| format!("error: {}: {error}", error.kind()));
-    logging::end(error.as_deref());
+    logging::shutdown(error.as_deref());
     outcome.unwrap_or(1)
 }

@@ -3,6 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    distkv_standalone::malloc::keep_less();
+    distkv_standalone::malloc::tune_allocator();
     ExitCode::from(distkv_standalone::run(std::env::args_os()))
 }

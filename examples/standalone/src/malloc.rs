@@ -4,25 +4,27 @@
 //! freed. A node allocates and frees on different threads, so all arenas fragment, and after some hours the
 //! process is twice the size of its live data. The library leaves allocator tuning to its host.
 
-/// Has glibc keep less. To be called before there is a second thread.
+// Released name.
+pub use self::tune_allocator as keep_less;
+
+/// Limits glibc's arenas and the free memory that it retains. Call it before starting a second thread.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-pub fn keep_less() {
+pub fn tune_allocator() {
     use std::ffi::c_int;
 
-    /// From this size on, memory goes back to the system at once.
-    const LARGE: c_int = 1 << 20;
-    /// How much may be free at the end of a heap.
-    const SPARE: c_int = 4 << 20;
+    /// Blocks of at least this size are unmapped when freed.
+    const MMAP_THRESHOLD: c_int = 1 << 20;
+    /// The maximum free space at the top of a heap.
+    const TRIM_THRESHOLD: c_int = 4 << 20;
 
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
-    let heaps = c_int::try_from(processors).unwrap_or(c_int::MAX);
+    let arenas = c_int::try_from(processors).unwrap_or(c_int::MAX);
     for (setting, value) in [
-        (libc::M_ARENA_MAX, heaps),
-        (libc::M_MMAP_THRESHOLD, LARGE),
-        (libc::M_TRIM_THRESHOLD, SPARE),
+        (libc::M_ARENA_MAX, arenas),
+        (libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD),
+        (libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD),
     ] {
-        // SAFETY: it takes any two numbers. What it does not know it leaves as it is, and the program
-        // works all the same.
+        // SAFETY: `mallopt` accepts any two integers, and harmlessly ignores unknown settings.
         #[allow(unsafe_code)]
         unsafe {
             libc::mallopt(setting, value)
@@ -30,11 +32,11 @@ pub fn keep_less() {
     }
 }
 
-/// Has glibc reuse large blocks instead of mapping new ones. A restore allocates and frees them at a high rate.
+/// Makes glibc reuse large blocks instead of mapping new ones. A restore allocates and frees them at a high rate.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub(crate) fn reuse_large_blocks() {
     for setting in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {
-        // SAFETY: as in `keep_less`.
+        // SAFETY: as in `tune_allocator`.
         #[allow(unsafe_code)]
         unsafe {
             libc::mallopt(setting, 32 << 20)
@@ -42,25 +44,23 @@ pub(crate) fn reuse_large_blocks() {
     }
 }
 
-/// Has glibc give the holes back to the system. Who takes or gives back memory meanwhile waits for it, some
-/// milliseconds for each 100 MiB.
+/// Returns free heap pages to the operating system. Blocks concurrent allocations and frees for a few milliseconds
+/// per 100 MiB.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-pub(crate) fn give_back() {
-    let begun = std::time::Instant::now();
-    // SAFETY: it may be called at any time, on any thread.
+pub(crate) fn trim() {
+    let started = std::time::Instant::now();
+    // SAFETY: `malloc_trim` may be called at any time, on any thread.
     #[allow(unsafe_code)]
-    let given = unsafe { libc::malloc_trim(0) };
-    tracing::debug!(given = given == 1, took = ?begun.elapsed(), "trimmed the heap");
+    let released = unsafe { libc::malloc_trim(0) };
+    tracing::debug!(given = released == 1, took = ?started.elapsed(), "trimmed the heap");
 }
 
-/// Other allocators do it by themselves.
+/// Other allocators need no tuning.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn keep_less() {}
+pub fn tune_allocator() {}
 
-/// Other allocators do it by themselves.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(crate) fn reuse_large_blocks() {}
 
-/// Other allocators do it by themselves.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(crate) fn give_back() {}
+pub(crate) fn trim() {}

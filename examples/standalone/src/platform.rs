@@ -15,7 +15,7 @@ mod calls {
         Ok(set_child_subreaper(Some(getpid()))?)
     }
 
-    /// Has this process killed when the thread that forked it ends. Does not allocate.
+    /// Requests SIGKILL for this process when the thread that forked it ends. Does not allocate.
     pub fn die_with_parent() -> Result<()> {
         Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
     }

@@ -17,9 +17,9 @@ use super::execution::runtime::{Runtime, enter};
 use super::participant::Participant;
 use super::process::fork;
 use super::process::system;
-use super::reconnect::{Origin, Target};
-use crate::client::{self, Found, Grouping, Router, RouterSeed, Way};
+use crate::client::{self, Found, Grouping, Router, RouterSeed, RoutingMode};
 use crate::rpc::{Peer, Pool};
+use crate::types::config::{Credentials, NodeOptions};
 use crate::types::expiry::Expiry;
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision, limits};
 
@@ -84,15 +84,27 @@ struct Inner {
     pool: Option<Pool>,
     origin: Option<Box<Origin>>,
     generation: u64,
-    /// Keeps the threads of thin clients going until the client is closed; a node's client runs on
-    /// those of the node.
+    /// Keeps the shared runtime alive until the client is closed. An in-process client uses its node's runtime.
     runtime: Mutex<Option<Arc<Runtime>>>,
-    /// For a shared store: the thread that runs the node or waits to.
+    /// For a shared store: the thread that hosts the node or stands by.
     participant: Mutex<Option<Participant>>,
 }
 
+/// How a thin client was opened.
+pub(super) struct Origin {
+    pub(super) target: Target,
+    pub(super) options: ClientOptions,
+    pub(super) routes: RouterSeed,
+}
+
+#[derive(Clone)]
+pub(super) enum Target {
+    Cluster(Credentials),
+    SharedStore(Box<NodeOptions>),
+}
+
 impl Client {
-    /// The timeout of calls that have none of their own.
+    /// The timeout of calls that do not set one.
     pub fn default_timeout(&self) -> Duration {
         self.0.timeout
     }
@@ -120,7 +132,11 @@ impl Client {
         participant.iter().for_each(|it| router.set_hosted(it.node.clone(), local_reads));
         let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
         Client(Arc::new(Inner {
-            client: client::Client::new(Way::Routed(router), options.limits, system::seam()),
+            client: client::Client::new(
+                RoutingMode::Routed(router),
+                options.limits,
+                system::environment(),
+            ),
             timeout: options.timeout,
             local_reads,
             closed: watch::Sender::new(false),
@@ -134,8 +150,8 @@ impl Client {
         }))
     }
 
-    /// A client over the node in this process, whose cluster has so many partitions; it ends with the node.
-    pub(super) fn over(
+    /// A client of an in-process node. It is closed with the node.
+    pub(super) fn in_process(
         peer: Peer,
         partitions: u16,
         handle: Handle,
@@ -143,9 +159,9 @@ impl Client {
         local_reads: bool,
         node_closed: watch::Receiver<bool>,
     ) -> Client {
-        let client = client::Client::new(Way::Here(peer), limits, system::seam());
+        let client = client::Client::new(RoutingMode::Here(peer), limits, system::environment());
         Client(Arc::new(Inner {
-            client: client.among(partitions),
+            client: client.with_partitions(partitions),
             timeout: ClientOptions::default().timeout,
             local_reads,
             closed: watch::Sender::new(false),
@@ -246,9 +262,7 @@ impl Client {
         pairs: Vec<(Bytes, Bytes)>,
         options: CallOptions,
     ) -> Op<Vec<Result<Revision>>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value });
             let outcomes = client.batch(puts.collect(), timeout).await?;
             Ok(outcomes.into_iter().map(|outcome| outcome.and_then(client::revision)).collect())
@@ -274,9 +288,7 @@ impl Client {
         expiry: Expiry,
         options: CallOptions,
     ) -> Op<Vec<Result<Changed>>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             let outcomes = client.batch_by(grouping, None, changes, expiry, timeout).await?;
             Ok(outcomes.into_iter().map(|outcome| outcome.and_then(Changed::try_from)).collect())
         })
@@ -290,9 +302,9 @@ impl Client {
         self.0.close();
     }
 
-    /// The underlying client, even if this one is closed, and the default timeout.
-    pub(super) fn parts(&self) -> (client::Client, Duration) {
-        (self.0.client.clone(), self.0.timeout)
+    /// The underlying client, even if this one is closed.
+    pub(super) fn inner(&self) -> client::Client {
+        self.0.client.clone()
     }
 
     pub(super) fn timeout(&self, options: &CallOptions) -> Duration {
@@ -307,8 +319,29 @@ impl Client {
         self.begin(work, false)
     }
 
-    /// Starts something; with `at_once` as far as it goes on the caller's own thread.
-    pub(super) fn begin<T, F>(&self, work: impl FnOnce(client::Client) -> F, at_once: bool) -> Op<T>
+    /// Starts an operation that takes a timeout from its options, and rejects write conditions.
+    pub(super) fn start_unconditional<T, F>(
+        &self,
+        options: CallOptions,
+        work: impl FnOnce(client::Client, Duration) -> F + Send + 'static,
+    ) -> Op<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            work(client, timeout).await
+        })
+    }
+
+    /// Starts an operation. With `poll_inline`, it is first polled once on the calling thread.
+    pub(super) fn begin<T, F>(
+        &self,
+        work: impl FnOnce(client::Client) -> F,
+        poll_inline: bool,
+    ) -> Op<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
@@ -316,11 +349,11 @@ impl Client {
         if let Err(error) = self.check_open() {
             return Op::ready(Err(error));
         }
-        // Each of the futures around it would hold it twice, and is moved as a whole.
+        // Boxed, because each enclosing future would store it twice and be moved with it.
         let mut work = Box::pin(work(self.0.client.clone()));
-        // On this very thread, which is the shortest way to what lies in this process.
-        if at_once
-            && let Some(_inside) = enter(&self.0.handle)
+        // Fast path: a local read may complete without a thread switch.
+        if poll_inline
+            && let Some(_entered) = enter(&self.0.handle)
             && let Some(result) = work.as_mut().now_or_never()
         {
             return Op::ready(result);
@@ -328,8 +361,8 @@ impl Client {
         Op::spawn(&self.0.handle, self.clone().unless_closed(work))
     }
 
-    /// Starts something whose result, with what is held until it is there, is put back if nobody takes it.
-    pub(super) fn start_kept<T, H, F>(
+    /// Starts an operation whose result goes to `put_back` if it is never taken; see [`Op::spawn_reclaimable`].
+    pub(super) fn start_reclaimable<T, H, F>(
         &self,
         work: F,
         put_back: impl Fn(T) + Send + Sync + 'static,
@@ -342,14 +375,14 @@ impl Client {
         match self.check_open() {
             Ok(()) => {
                 let work = self.clone().unless_closed(Box::pin(work));
-                Op::spawn_kept(&self.0.handle, work, put_back)
+                Op::spawn_reclaimable(&self.0.handle, work, put_back)
             }
             Err(error) => Op::ready(Err(error)),
         }
     }
 
-    /// Goes on with something that was started before, and that ends by itself when the client is closed.
-    pub(super) fn go_on<T, F>(&self, work: F) -> Op<T>
+    /// Spawns the next step of an operation that already ends when the client is closed.
+    pub(super) fn spawn_continuation<T, F>(&self, work: F) -> Op<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
@@ -394,7 +427,7 @@ impl Client {
         Ok(())
     }
 
-    /// The call goes on if the last handle is dropped with it under way, and ends when the client is closed.
+    /// Runs `work` until the client is closed. Owns a handle, so dropping all others does not cancel the call.
     async fn unless_closed<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut closed = self.0.closed.subscribe();
         tokio::select! {
@@ -420,13 +453,13 @@ impl Inner {
                     pool.close().await;
                     Ok(())
                 });
-                // Inside the runtime or a callback nobody may wait; the links end by themselves then.
+                // Blocking is not allowed in a task or a callback; the links then close in the background.
                 if Handle::try_current().is_err() {
                     drop(done.wait());
                 }
             }
             participant.into_iter().for_each(Participant::stop);
-            // On this thread rather than on one of its own: its threads are gone when this returns.
+            // Dropped here rather than on a worker, so its threads have exited when this returns.
             drop(runtime);
         };
         if let Some(releases) = self.client.finish_releases() {
@@ -442,7 +475,7 @@ impl Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.close();
-        // Left only in a forked child, which does not have its thread.
+        // Still set only in a forked child, where the thread does not exist.
         std::mem::forget(self.participant.get_mut().take());
     }
 }

@@ -1,19 +1,18 @@
 //! Connects a thin client to a location.
 
-use super::client::Client;
+use super::client::{Client, Target};
 use super::config::input;
-use super::config::location::{Location, Place};
+use super::config::location::{Address, Location};
 use super::config::options::ClientOptions;
 use super::config::settings::Settings;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
 use super::process::system;
-use super::reconnect::Target;
 use super::shared;
 use crate::client::Router;
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::Credentials;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 impl Client {
     /// Connects a thin client to a [`Location`], whose settings override `options`. A cluster is reached through any of the
@@ -43,17 +42,36 @@ impl Client {
     }
 }
 
+impl Settings {
+    /// Opens `data_dir` as a shared store, with the configuration of [`store_config`](Settings::store_config).
+    ///
+    /// # Errors
+    /// As [`Client::open_shared`].
+    pub fn open_shared(&self) -> Op<Client> {
+        self.store_config().map_or_else(|error| Op::ready(Err(error)), Client::open_shared)
+    }
+
+    /// Connects a client with these settings.
+    ///
+    /// # Errors
+    /// As [`Client::connect_with`].
+    pub fn connect(&self, endpoints: &str) -> Op<Client> {
+        Client::connect_with(endpoints, self.client_options(), self.credentials.clone())
+    }
+}
+
 fn start(location: &str, mut settings: Settings) -> Result<Op<Client>> {
     let location = Location::parse(location)?;
     location.apply(&mut settings)?;
     settings.client.limits.validate()?;
-    match location.place {
-        Place::Endpoints(list) => to_cluster(&list, settings.client, settings.credentials),
-        Place::Directory(_) if settings.credentials.token.is_some() => Err(Error::new(
-            Kind::InvalidArgument,
-            "a directory is opened with full access and takes no token; remove it, or connect to an address",
-        )),
-        Place::Directory(_) => Ok(shared::open(settings.store_config()?, settings.client)),
+    match location.address {
+        Address::Endpoints(list) => to_cluster(&list, settings.client, settings.credentials),
+        Address::Directory(_) if settings.credentials.token.is_some() => {
+            Err(Error::invalid_argument(
+                "a directory is opened with full access and takes no token; remove it, or connect to an address",
+            ))
+        }
+        Address::Directory(_) => Ok(shared::open(settings.store_config()?, settings.client)),
     }
 }
 
@@ -82,11 +100,11 @@ fn to_cluster(
             Identity::default(),
             None,
             &options.limits,
-            system::seam(),
+            system::environment(),
             security,
         );
-        let found = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
-        let router = match found {
+        let connected = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
+        let router = match connected {
             Ok(router) => router,
             Err(error) => {
                 pool.close().await;

@@ -10,8 +10,8 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! `node` and `client` are the handles, and `store` closes both. `shared` and `participant` open one directory from several processes.
-//! `connect` opens a thin client, and `reconnect` replaces one in a forked child.
+//! `node` and `client` are the handles, and `store` closes both. `shared`, `standby` and `participant` open one
+//! directory from several processes. `connect` opens a thin client, and `reconnect` replaces one in a forked child.
 //!
 //! - `kv`, `coordination` and `admin` add operations.
 //! - `config` defines options.

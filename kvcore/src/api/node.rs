@@ -22,13 +22,12 @@ use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
-/// The longest a start takes, whatever its caller asks for.
-const LONGEST_START: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_START_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How long a start that failed or was cancelled waits for what cannot be interrupted, as when a log is read back.
-const OPENING: Duration = Duration::from_secs(600);
+/// How long a failed or cancelled start waits for uninterruptible work, such as log replay.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How often a leave is checked for having been cancelled.
+/// How often a leave checks whether it was cancelled.
 const LEAVE_POLL: Duration = Duration::from_millis(200);
 
 /// A node: it holds replicas, votes, and serves clients. Cheap to clone, usable from any thread; it runs until
@@ -51,14 +50,13 @@ struct Inner {
     departed: watch::Receiver<Option<Departure>>,
     handle: Handle,
     generation: u64,
-    /// Locked for as long as closing takes.
-    life: Mutex<Life>,
+    /// Locked throughout a close.
+    lifecycle: Mutex<Lifecycle>,
 }
 
-struct Life {
+struct Lifecycle {
     running: Option<Running>,
-    /// What closing came to.
-    closed: Result<()>,
+    close_result: Result<()>,
 }
 
 struct Running {
@@ -88,13 +86,13 @@ impl Node {
         Node::launch(config, true)
     }
 
-    /// With `drain`, an ephemeral node whose start is cancelled gives back the replicas that it has received.
+    /// With `drain`, an ephemeral node whose start is cancelled drains the replicas that it has received.
     pub(super) fn launch(mut config: NodeOptions, drain: bool) -> Op<Node> {
         if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
         }
         if config.data_dir.is_some()
-            && let Err(error) = fork::has_engine()
+            && let Err(error) = fork::register_engine()
         {
             return Op::ready(Err(error));
         }
@@ -105,9 +103,9 @@ impl Node {
         let handle = runtime.handle().clone();
         let (limits, local_reads) = (config.limits.clone(), config.local_reads);
         let mut supervisor = Supervisor::default();
-        let start = supervisor.start(config.clone(), system::seam());
+        let start = supervisor.start(config.clone(), system::environment());
         let (start, tracked) = if drain { starts::track(&config, start) } else { (start, None) };
-        Op::spawn_settled(&handle.clone(), start, move |started| {
+        Op::spawn_with_finalizer(&handle.clone(), start, move |started| {
             let _tracked = tracked;
             let watching = supervisor.watch(|node, current, peer, departed| Inner {
                 id: node.id(),
@@ -124,11 +122,11 @@ impl Node {
                 departed,
                 handle: handle.clone(),
                 generation: fork::generation(),
-                life: Mutex::new(Life { running: None, closed: Ok(()) }),
+                lifecycle: Mutex::new(Lifecycle { running: None, close_result: Ok(()) }),
             });
             match started.and_then(|()| handle.block_on(watching)) {
                 Ok(mut inner) => {
-                    inner.life.get_mut().running = Some(Running { node: supervisor, runtime });
+                    inner.lifecycle.get_mut().running = Some(Running { node: supervisor, runtime });
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
@@ -137,9 +135,8 @@ impl Node {
                             handle.spawn(supervisor.close(drain.then_some(Duration::MAX))),
                         ),
                     );
-                    // A process that ended in the middle of opening its files would crash: they belong to C++,
-                    // which takes down what it needs for that first.
-                    runtime.end(OPENING);
+                    // Exiting while the engine is still opening would crash, because C++ destroys its statics first.
+                    runtime.shutdown(CLEANUP_TIMEOUT);
                     Err(error)
                 }
             }
@@ -195,7 +192,7 @@ impl Node {
         }
         let closed = inner.closed.subscribe();
         let (peer, limits) = (inner.peer.clone(), inner.limits.clone());
-        Ok(Client::over(
+        Ok(Client::in_process(
             peer,
             inner.partitions,
             inner.handle.clone(),
@@ -234,7 +231,7 @@ impl Node {
             client.leave(id, CallOptions::default()).await?;
             tokio::select! {
                 biased;
-                result = gone(departed, closed) => result,
+                result = wait_for_departure(departed, closed) => result,
                 () = leave_cancelled(&client) => Err(Error::new(Kind::Cancelled, "the leave was cancelled")),
             }
         })
@@ -253,7 +250,7 @@ impl Node {
             return Op::ready(departure.outcome());
         }
         let (departed, closed) = (self.0.departed.clone(), self.0.closed.subscribe());
-        Op::spawn(&self.0.handle, gone(departed, closed))
+        Op::spawn(&self.0.handle, wait_for_departure(departed, closed))
     }
 
     /// Stops the node. Blocks until calls in flight have ended, all acknowledged writes are on disk, all threads
@@ -261,7 +258,7 @@ impl Node {
     /// and concurrent calls return the same result.
     ///
     /// An ephemeral node first moves its replicas to other members. If that takes longer than `drain_timeout`, it logs what
-    /// remains, and stops all the same.
+    /// remains, and stops anyway.
     ///
     /// # Errors
     /// Any shutdown error; the node is closed regardless. `WouldDeadlock` inside a callback or a task of an
@@ -270,7 +267,7 @@ impl Node {
         self.0.close(Some(Duration::MAX))
     }
 
-    /// For calls without a link.
+    /// A handle for in-process calls that bypass the network.
     pub(super) fn local(&self) -> LocalNode {
         let current = self.0.current.clone();
         LocalNode {
@@ -288,55 +285,55 @@ impl Node {
 
 /// Validates a node's options, and resolves its addresses and paths.
 pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
-    config.start_timeout = config.start_timeout.min(LONGEST_START);
+    config.start_timeout = config.start_timeout.min(MAX_START_TIMEOUT);
     let tls = config.tls.is_enabled();
     let join = config.join.iter().map(|address| input::endpoint(address, tls));
     config.join = join.collect::<Result<_>>()?;
     config.validate()?;
     if let Some(dir) = &config.data_dir {
-        if dir.to_str().and_then(location::after_scheme).is_some() && !dir.exists() {
+        if dir.to_str().and_then(location::strip_scheme).is_some() && !dir.exists() {
             let cause = "the data directory is a distkv:// URL; pass a URL to connect instead";
-            return Err(Error::new(Kind::InvalidArgument, cause));
+            return Err(Error::invalid_argument(cause));
         }
         prepare_storage(&input::resolve_path(dir))?;
     }
     config.data_dir.iter_mut().for_each(input::make_absolute);
     config.backup.dir.iter_mut().for_each(input::make_absolute);
     config.tls.paths().for_each(input::make_absolute);
-    fork::watch();
+    fork::install_handlers();
     Ok(())
 }
 
 /// Refuses a data directory in a build without RocksDB, unless such a build of an earlier version has written it.
 pub(super) fn prepare_storage(dir: &Path) -> Result<()> {
     if cfg!(any(feature = "rocksdb", feature = "planted", test)) || has_single_file_state(dir) {
-        exit::watch();
+        exit::install_handler();
         return Ok(());
     }
     let cause = "this client-only build cannot use a data directory; enable the cargo feature `rocksdb`, connect to a cluster, or start a node in memory";
     Err(Error::new(Kind::Unsupported, cause))
 }
 
-/// Returns when the client's node has been seen leaving, and is a member that stays.
+/// Returns when the node's status changes from leaving to not leaving.
 async fn leave_cancelled(client: &Client) {
-    let mut begun = false;
+    let mut seen_leaving = false;
     loop {
         match client.status().await {
-            Ok(status) if begun && !status.leaving => return,
-            Ok(status) => begun = status.leaving,
+            Ok(status) if seen_leaving && !status.leaving => return,
+            Ok(status) => seen_leaving = status.leaving,
             Err(_) => {}
         }
-        tokio::time::sleep(if begun { LEAVE_POLL } else { LEAVE_POLL / 20 }).await;
+        tokio::time::sleep(if seen_leaving { LEAVE_POLL } else { LEAVE_POLL / 20 }).await;
     }
 }
 
-async fn gone(
+async fn wait_for_departure(
     mut departed: watch::Receiver<Option<Departure>>,
     mut closed: watch::Receiver<bool>,
 ) -> Result<()> {
     tokio::select! {
         biased;
-        // The node ends with its handle at the latest, and says `closed` before.
+        // A stopping node drops this sender, but `closed` is set first.
         Ok(departure) = departed.wait_for(Option::is_some) => {
             departure.as_ref().map_or(Ok(()), Departure::outcome)
         }
@@ -344,7 +341,7 @@ async fn gone(
     }
 }
 
-/// Whether this thread may wait for a node to end: it may be one of the node's own.
+/// Whether this thread may block on shutdown. A callback or task may be running on the node's own threads.
 fn may_wait() -> bool {
     !in_callback() && Handle::try_current().is_err()
 }
@@ -358,34 +355,31 @@ impl Inner {
                 "a node cannot be closed inside a callback or an asynchronous task",
             ));
         }
-        // Whoever comes second waits here for the first.
-        let mut life = self.life.lock();
-        if let Some(Running { node, runtime }) = life.running.take() {
+        // A concurrent close blocks here until the first has finished.
+        let mut lifecycle = self.lifecycle.lock();
+        if let Some(Running { node, runtime }) = lifecycle.running.take() {
             self.closed.send_replace(true);
-            life.closed = Op::spawn(runtime.handle(), node.close(drain)).wait();
+            lifecycle.close_result = Op::spawn(runtime.handle(), node.close(drain)).wait();
             drop(runtime);
         }
-        match &life.closed {
-            Ok(()) => Ok(()),
-            Err(error) => Err(error.again()),
-        }
+        lifecycle.close_result.as_ref().copied().map_err(Error::duplicate)
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
         if fork::check(self.generation).is_err() {
-            // The parent's node: neither its files nor its threads are this process's to touch.
-            std::mem::forget(self.life.get_mut().running.take());
+            // The node's files and threads belong to the parent process.
+            std::mem::forget(self.lifecycle.get_mut().running.take());
             return;
         }
         if !may_wait() {
-            // The node ends by itself then: it hands nothing over, but loses nothing either.
+            // The node stops in the background. It transfers no leadership, but loses no data.
             self.closed.send_replace(true);
-            drop(self.life.get_mut().running.take());
+            drop(self.lifecycle.get_mut().running.take());
             return;
         }
-        if self.life.get_mut().running.is_some()
+        if self.lifecycle.get_mut().running.is_some()
             && let Err(error) = self.close(Some(Duration::MAX))
         {
             tracing::warn!(%error, "node did not close cleanly");

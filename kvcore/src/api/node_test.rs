@@ -9,8 +9,7 @@ use bytes::Bytes;
 use super::*;
 use crate::api::CallOptions;
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const KEY: Bytes = Bytes::from_static(b"key");
 
 fn config(dir: &Path) -> NodeConfig {
@@ -23,6 +22,10 @@ fn config(dir: &Path) -> NodeConfig {
     config
 }
 
+fn start_node(dir: &Path) -> Node {
+    Node::start(config(dir)).wait().unwrap()
+}
+
 fn put(client: &Client, value: &str) -> Op<u64> {
     client.put(KEY, Bytes::from(value.to_owned()), CallOptions::default())
 }
@@ -32,17 +35,17 @@ fn get(client: &Client) -> Option<Bytes> {
 }
 
 #[test]
-fn a_closed_node_lets_go_of_its_directory_whoever_holds_clients() {
+fn close_releases_the_directory_while_clients_exist() {
     let dir = tempfile::tempdir().unwrap();
     let mut held = Vec::new();
     for round in 0..5 {
-        let node = Node::start(config(dir.path())).wait().unwrap();
+        let node = start_node(dir.path());
         let client = node.client().unwrap();
         if round > 0 {
             assert_eq!(get(&client), Some(Bytes::from(format!("{}", round - 1))));
         }
         put(&client, &round.to_string()).wait().unwrap();
-        // Calls under way when the node is closed hold on to it as well, until they end.
+        // Calls in flight also reference the node until they complete.
         let calls: Vec<Op<u64>> = (0..20).map(|_| put(&client, &round.to_string())).collect();
         node.close().unwrap();
         held.push((node, client, calls));
@@ -52,18 +55,18 @@ fn a_closed_node_lets_go_of_its_directory_whoever_holds_clients() {
 #[test]
 fn close_inside_a_callback_closes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(config(dir.path())).wait().unwrap();
+    let node = start_node(dir.path());
     let client = node.client().unwrap();
-    let (say, heard) = mpsc::channel();
-    // On a thread of the node, or, for what is over already, on this one.
-    for over in [false, true] {
+    let (sender, receiver) = mpsc::channel();
+    // The callback runs on a node thread, or on this one if the operation is already complete.
+    for completed in [false, true] {
         let op = put(&client, "1");
-        while over && !op.is_ready() {
+        while completed && !op.is_ready() {
             std::thread::yield_now();
         }
-        let (inner, say) = (node.clone(), say.clone());
-        op.on_ready(move || say.send(inner.close()).unwrap());
-        let closed = heard.recv_timeout(PATIENCE).unwrap();
+        let (inner, sender) = (node.clone(), sender.clone());
+        op.on_ready(move || sender.send(inner.close()).unwrap());
+        let closed = receiver.recv_timeout(TIMEOUT).unwrap();
         assert_eq!(closed.unwrap_err().kind(), Kind::WouldDeadlock);
         assert_eq!(get(&client), Some(Bytes::from_static(b"1")));
     }
@@ -78,7 +81,7 @@ fn close_inside_a_callback_closes_nothing() {
 #[test]
 fn a_second_close_waits_for_the_first() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(config(dir.path())).wait().unwrap();
+    let node = start_node(dir.path());
     let barrier = Barrier::new(2);
     std::thread::scope(|scope| {
         for _ in 0..2 {
@@ -95,16 +98,16 @@ fn a_second_close_waits_for_the_first() {
 #[test]
 fn the_last_handle_may_be_dropped_anywhere() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(config(dir.path())).wait().unwrap();
+    let node = start_node(dir.path());
     let op = put(&node.client().unwrap(), "1");
-    let (say, heard) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     op.on_ready(move || {
         let dropped = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| drop(node)));
-        say.send(dropped.is_ok()).unwrap();
+        sender.send(dropped.is_ok()).unwrap();
     });
-    assert!(heard.recv_timeout(PATIENCE).unwrap());
-    // It ends by itself, within a moment.
-    let deadline = Instant::now() + PATIENCE;
+    assert!(receiver.recv_timeout(TIMEOUT).unwrap());
+    // The node stops in the background.
+    let deadline = Instant::now() + TIMEOUT;
     let node = loop {
         match Node::start(config(dir.path())).wait() {
             Ok(node) => break node,
@@ -117,7 +120,7 @@ fn the_last_handle_may_be_dropped_anywhere() {
 }
 
 #[test]
-fn an_endless_timeout_is_a_long_one() {
+fn the_maximum_timeout_does_not_overflow() {
     let dir = tempfile::tempdir().unwrap();
     let start = NodeConfig { start_timeout: Duration::MAX, ..config(dir.path()) };
     let node = Node::start(start).wait().unwrap();
@@ -128,32 +131,32 @@ fn an_endless_timeout_is_a_long_one() {
 }
 
 #[test]
-fn a_start_that_runs_out_of_time_ends_then() {
+fn a_timed_out_start_returns_promptly() {
     let dir = tempfile::tempdir().unwrap();
     let late = NodeConfig { start_timeout: Duration::ZERO, ..config(dir.path()) };
-    let begun = Instant::now();
+    let started = Instant::now();
     let error = Node::start(late).wait().err().unwrap();
     assert_eq!(error.kind(), Kind::Unavailable);
-    // If anybody still held the state, stopping would wait for five seconds.
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    // A leaked reference to the engine would delay shutdown by five seconds.
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
 }
 
 #[test]
-fn a_start_that_is_cancelled_leaves_nothing_behind() {
+fn a_cancelled_start_releases_the_directory() {
     for _ in 0..5 {
         let dir = tempfile::tempdir().unwrap();
         let start = Node::start(config(dir.path()));
-        // In the middle of opening, which cannot be interrupted.
-        let until = Instant::now() + PATIENCE;
+        // Cancel while the engine is opening, which cannot be interrupted.
+        let deadline = Instant::now() + TIMEOUT;
         while !dir.path().join("state").exists() {
-            assert!(Instant::now() < until, "the state is not being opened");
+            assert!(Instant::now() < deadline, "the state is not being opened");
             std::thread::yield_now();
         }
         start.cancel();
         if let Ok(node) = start.wait() {
             node.close().unwrap();
         }
-        // Whoever still had the state open would hold its lock.
-        Node::start(config(dir.path())).wait().unwrap().close().unwrap();
+        // This fails if the engine is still open and holds its lock.
+        start_node(dir.path()).close().unwrap();
     }
 }

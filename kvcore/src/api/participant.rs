@@ -1,4 +1,4 @@
-//! The thread with which a client takes part in a shared data directory.
+//! The handle of a client's background thread in a shared store.
 
 use std::sync::Arc;
 use std::sync::mpsc::Sender;

@@ -2,29 +2,14 @@
 //!
 //! Threads that the child does not have may hold any lock of the inherited client, so the new one shares nothing with it.
 
-use super::client::Client;
-use super::config::options::ClientOptions;
+use super::client::{Client, Origin, Target};
 use super::execution::runtime::{Runtime, enter};
 use super::process::system;
 use super::shared;
-use crate::client::RouterSeed;
 use crate::node::{SharedFile, with_recorded_settings};
 use crate::rpc::{Certificates, Identity, Pool, Security};
-use crate::types::config::{Credentials, NodeOptions};
+use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, Result};
-
-/// How a thin client was opened.
-pub(super) struct Origin {
-    pub(super) target: Target,
-    pub(super) options: ClientOptions,
-    pub(super) routes: RouterSeed,
-}
-
-#[derive(Clone)]
-pub(super) enum Target {
-    Cluster(Credentials),
-    SharedStore(Box<NodeOptions>),
-}
 
 impl Target {
     fn security(&self) -> Result<Security> {
@@ -65,14 +50,15 @@ impl Client {
             ));
         };
         let (security, runtime) = (target.security()?, Runtime::shared()?);
-        let _inside = enter(runtime.handle()).ok_or_else(|| {
+        let _entered = enter(runtime.handle()).ok_or_else(|| {
             Error::new(
                 Kind::Forked,
                 "an inherited client cannot reconnect in an exit handler; open a new one",
             )
         })?;
         let identity = Identity { cluster: Some(routes.cluster), ..Identity::default() };
-        let pool = Pool::with_security(identity, None, &options.limits, system::seam(), security);
+        let pool =
+            Pool::with_security(identity, None, &options.limits, system::environment(), security);
         let router = routes.start(&pool)?;
         let participant = match target {
             Target::Cluster(_) => None,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::client::Client;
+use super::client::{Client, Target};
 use super::config::options::ClientOptions;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
@@ -16,7 +16,6 @@ use super::execution::starts;
 use super::node::prepare;
 use super::participant::Participant;
 use super::process::system;
-use super::reconnect::Target;
 use super::standby::{Hosts, POLL, start_participant};
 use crate::client::Router;
 use crate::node::{SharedFile, with_recorded_settings};
@@ -26,7 +25,7 @@ use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, Result};
 
 /// How long an opening client waits for one published host.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Opens the store in `data_dir`, which other processes of this machine may open in the same way. One of them runs the
@@ -46,10 +45,7 @@ impl Client {
 /// [`Client::open_shared`], with options for the client.
 pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client> {
     if options.data_dir.is_none() {
-        return Op::ready(Err(Error::new(
-            Kind::InvalidArgument,
-            "a shared store needs a data directory",
-        )));
+        return Op::ready(Err(Error::invalid_argument("a shared store needs a data directory")));
     }
     let started = prepare(&mut options)
         .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone())?)));
@@ -60,7 +56,7 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
     let handle = runtime.handle().clone();
     let target = Target::SharedStore(Box::new(options.clone()));
     let (connecting, tracked) = starts::track(&options, Box::pin(connect(options.clone(), hosts)));
-    Op::spawn_settled(&handle, connecting, move |connected| match connected {
+    Op::spawn_with_finalizer(&handle, connecting, move |connected| match connected {
         Ok((pool, router)) => {
             Ok(Client::routed(pool, router, target, client, runtime, Some(participant)))
         }
@@ -82,14 +78,14 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
         host_keys: options.data_dir.as_deref().map(SharedFile::keys),
         ..Security::default()
     };
-    // Later than the node's own timeout, whose error says more.
-    let deadline = Instant::now() + options.start_timeout + CONNECT;
+    // Later than the node's own timeout, whose error is more specific.
+    let deadline = Instant::now() + options.start_timeout + CONNECT_TIMEOUT;
     let mut failure = None;
     let connecting = async {
         loop {
             let host = match hosts.wait_for(Option::is_some).await.as_deref() {
                 Ok(Some(Ok(host))) => host.clone(),
-                Ok(Some(Err(error))) => return Err(error.again()),
+                Ok(Some(Err(error))) => return Err(error.duplicate()),
                 _ => return Err(Error::internal("the thread of the shared store has ended")),
             };
             let identity = Identity { cluster: Some(host.cluster), ..Identity::default() };
@@ -97,11 +93,11 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
                 identity,
                 None,
                 &options.limits,
-                system::seam(),
+                system::environment(),
                 security.clone(),
             );
             let connected = tokio::select! {
-                connected = Router::connect(pool.clone(), vec![host.address], CONNECT) => connected,
+                connected = Router::connect(pool.clone(), vec![host.address], CONNECT_TIMEOUT) => connected,
                 Ok(()) = hosts.changed() => Err(Error::new(Kind::Unavailable, "the host has changed")),
             };
             let error = match connected {
@@ -142,7 +138,7 @@ async fn follow(router: Router, mut hosts: Hosts, mut known: Vec<String>) {
             Some(Ok(host)) => router.redirect(host.node, &host.address),
             Some(Err(cause)) => router.set_outage(
                 Error::new(Kind::Unavailable, "this process cannot take over the shared store")
-                    .because(cause.again()),
+                    .because(cause.duplicate()),
             ),
             None => {}
         }

@@ -1,7 +1,8 @@
 //! Decides which participant of a shared store runs the node, and which drains it.
 //!
-//! Participants with network settings are the service. One without, such as a command, hosts only while the service is
-//! absent. The last process of the service to close drains an ephemeral node, and starts it for that if necessary.
+//! A *participant* is a process that has the store open, and the *host* is the one that runs the node. Participants
+//! with network settings are the *service*. One without, such as a CLI command, hosts only while the service is absent.
+//! The last process of the service to close drains an ephemeral node, and starts it for that if necessary.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -12,24 +13,24 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::execution::runtime::keep_pipes_quiet;
+use super::execution::runtime::block_sigpipe;
 use super::node::Node;
 use super::participant::Participant;
 use super::process::system;
 use crate::client::HostedNode;
-use crate::node::{Note, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
+use crate::node::{HostOutcome, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
 use crate::types::config::NodeOptions;
 use crate::types::os::warn_of_data_at_risk;
 use crate::types::{Error, Kind, Result};
 
 /// How often a participant checks for a free lock or a new host.
 pub(super) const POLL: Duration = Duration::from_millis(50);
-/// How often a host checks whether the service has arrived.
+/// How often a host checks whether a service process has opened the store.
 const HOST_POLL: Duration = Duration::from_millis(250);
 /// The pause after a failed start, in which another participant may try.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// Starts before a quick failure counts. A dead host's files are closed one by one, and a forked child that cannot host
-/// must leave the lock to another participant.
+/// Start attempts before a quick failure is reported. A dead host's files are closed one by one, and a forked child
+/// that cannot host must leave the lock to another participant.
 const TRIES: usize = 4;
 /// How long the closing host of an ephemeral node waits for the other processes to close too. That saves a takeover
 /// when the whole service stops.
@@ -43,20 +44,30 @@ pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant
     let node = Arc::<HostedNode>::default();
     let hosted = node.clone();
     let run = move || {
-        keep_pipes_quiet();
+        block_sigpipe();
         let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
         match file.and_then(|file| Ok((SharedUsers::open(file.dir())?, file))) {
             Ok((users, file)) => {
                 options.data_dir = Some(file.dir().to_owned());
-                let (counted, old_note) = (options.has_network_settings(), users.note());
-                Standby { file, users, options, hosted, publish, stopped, counted, old_note }.run();
+                let (registers_as_user, initial_outcome) =
+                    (options.has_network_settings(), users.outcome());
+                Standby {
+                    file,
+                    users,
+                    options,
+                    hosted,
+                    publish,
+                    stopped,
+                    registers_as_user,
+                    initial_outcome,
+                }
+                .run();
             }
             Err(error) => drop(publish.send_replace(Some(Err(error)))),
         }
     };
     let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
-    let thread =
-        thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
+    let thread = thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
     Ok((Participant { stop, thread, node }, hosts))
 }
 
@@ -67,10 +78,10 @@ struct Standby {
     hosted: Arc<HostedNode>,
     publish: watch::Sender<Option<Result<SharedHost>>>,
     stopped: Receiver<()>,
-    /// Whether this is a process of the service that counts as a user. After a failed start it does only beside another.
-    counted: bool,
-    /// The note from before this participant's time.
-    old_note: Option<Note>,
+    /// Whether this service process registers as a user. After a failed start, it does so only if another one has.
+    registers_as_user: bool,
+    /// The host's outcome record that existed when this participant started.
+    initial_outcome: Option<HostOutcome>,
 }
 
 impl Standby {
@@ -85,8 +96,9 @@ impl Standby {
                 Err(error) if error.kind() == Kind::Cancelled => {}
                 Err(error) => {
                     failures += 1;
-                    let may_pass = matches!(error.kind(), Kind::InvalidArgument | Kind::Forked);
-                    if !may_pass || failures >= TRIES || began.elapsed() >= BACKOFF {
+                    let may_be_transient =
+                        matches!(error.kind(), Kind::InvalidArgument | Kind::Forked);
+                    if !may_be_transient || failures >= TRIES || began.elapsed() >= BACKOFF {
                         self.report(error);
                         pause = BACKOFF;
                     }
@@ -104,26 +116,26 @@ impl Standby {
         }
     }
 
-    /// Hosts the node until the participant stops or gives way, or finds the current host.
+    /// Hosts the node until the participant stops or yields, or finds the current host.
     fn try_host(&mut self) -> Result<()> {
-        if self.counted {
+        if self.registers_as_user {
             self.users.enter();
         }
         let acquired = self.may_host() && self.file.try_acquire()?;
         if let Some(error) = self.failure_of_peer() {
-            self.counted = false;
+            self.registers_as_user = false;
             self.publish.send_replace(Some(Err(error)));
             return Ok(());
         }
         if !acquired {
-            // Beside a host without settings, that would make it give way to a start that may fail again.
-            self.counted =
-                self.counted || (self.options.has_network_settings() && !self.users.is_unused());
+            // Registering alone would make a host without network settings yield to a start that may fail again.
+            self.registers_as_user = self.registers_as_user
+                || (self.options.has_network_settings() && !self.users.is_unused());
             self.file.host().into_iter().for_each(|host| self.announce(host));
             return Ok(());
         }
-        if self.users.note() == Some(Note::Drained) {
-            self.users.set_note(None);
+        if self.users.outcome() == Some(HostOutcome::Drained) {
+            self.users.set_outcome(None);
         }
         let with_key = with_recorded_settings(self.options.clone())?.same_user_only;
         let starting = Node::launch(self.options.clone(), false);
@@ -133,7 +145,7 @@ impl Standby {
             }
         }
         let node = starting.wait()?;
-        self.counted = self.options.has_network_settings();
+        self.registers_as_user = self.options.has_network_settings();
         let hosted = self.hosted.provide(node.local(), || self.host(&node, with_key));
         let closed = if hosted.is_ok() && self.closes_last() {
             self.drain(&node, Duration::MAX)
@@ -157,17 +169,17 @@ impl Standby {
 
     fn host(&self, node: &Node, with_key: bool) -> Result<()> {
         let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
-        self.users.set_note(None);
+        self.users.set_outcome(None);
         self.file.publish(&host, with_key)?;
         tracing::info!(address = host.address, "this process hosts the shared store");
         self.announce(host);
         let departed = node.departed();
         while !self.stops_within(HOST_POLL) {
             if departed.is_ready_within(Duration::ZERO)? {
-                // Each participant then gets the lock in turn, and learns the cause.
+                // Each participant then gets the lock in turn, and fails with the same cause.
                 self.file.check_in_place()?;
             }
-            if self.counted {
+            if self.registers_as_user {
                 self.users.enter();
             } else if !self.users.is_unused() {
                 tracing::info!(
@@ -200,7 +212,7 @@ impl Standby {
 
     fn drain(&self, node: &Node, limit: Duration) -> Result<()> {
         let closed = node.stop(Some(limit));
-        self.users.set_note(self.options.ephemeral.then_some(&Note::Drained));
+        self.users.set_outcome(self.options.ephemeral.then_some(&HostOutcome::Drained));
         closed
     }
 
@@ -208,10 +220,10 @@ impl Standby {
     fn drain_if_last(&self) -> Result<()> {
         self.users.exit();
         let deadline = Instant::now() + self.options.drain_limit();
-        while self.counted && self.options.ephemeral && self.users.is_unused() {
+        while self.registers_as_user && self.options.ephemeral && self.users.is_unused() {
             let left = deadline.saturating_duration_since(Instant::now());
             if self.file.try_acquire()? {
-                if self.users.note() == Some(Note::Drained) || !self.file.has_joined() {
+                if self.users.outcome() == Some(HostOutcome::Drained) || !self.file.has_joined() {
                     break;
                 }
                 let mut options = self.options.clone();
@@ -238,16 +250,18 @@ impl Standby {
         if matches!(*self.publish.borrow(), Some(Ok(_))) {
             return None;
         }
-        let note = self.users.note();
-        let Some(Note::Failed { options, joins, code, message, .. }) = &note else { return None };
+        let outcome = self.users.outcome();
+        let Some(HostOutcome::Failed { options, joins, code, message, .. }) = &outcome else {
+            return None;
+        };
         let same = self.publish.borrow().is_none()
-            && note != self.old_note
+            && outcome != self.initial_outcome
             && *options == self.options_hash();
         let would_create =
             *joins && !self.options.has_network_settings() && !self.file.has_joined();
         let error = Error::new(Kind::from_code(*code)?, message);
         match would_create {
-            true => Some(Error::new(Kind::InvalidArgument, "the directory's service has failed to join its cluster; start it, or delete the directory").because(error)),
+            true => Some(Error::invalid_argument("the directory's service has failed to join its cluster; start it, or delete the directory").because(error)),
             false => same.then_some(error),
         }
     }
@@ -259,11 +273,11 @@ impl Standby {
     }
 
     fn report(&mut self, error: Error) {
-        self.counted = false;
+        self.registers_as_user = false;
         self.users.exit();
         if error.kind() != Kind::Forked {
-            self.users.set_note(Some(&Note::Failed {
-                attempt: system::seam().entropy.next_u64(),
+            self.users.set_outcome(Some(&HostOutcome::Failed {
+                attempt: system::environment().entropy.next_u64(),
                 options: self.options_hash(),
                 joins: !self.options.join.is_empty(),
                 code: error.kind().code(),

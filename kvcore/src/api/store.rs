@@ -23,7 +23,7 @@ struct Parts {
 }
 
 impl Store {
-    /// Takes over closing them.
+    /// Takes ownership of a client and its node.
     pub fn new(client: Client, node: Option<Node>) -> Store {
         Store(Arc::new(Parts { client, node, closing: Mutex::new(()), closed: false.into() }))
     }

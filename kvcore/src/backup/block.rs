@@ -70,7 +70,7 @@ impl<'a> Record<'a> {
 pub struct Block {
     /// The payload of a frame.
     pub compressed: Bytes,
-    /// What it holds.
+    /// The counts of its records.
     pub totals: Totals,
 }
 

@@ -1,4 +1,4 @@
-//! Where a backup is written: a stream, or a file that appears under its name only when it is complete.
+//! The destination of a backup: a stream, or a file that gets its final name only when it is complete.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use super::MAGIC;
 use crate::types::os::private_file;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// A file is synced after this many bytes, so that the last sync does not stall the logs on the same disk.
 const SYNC_BYTES: usize = 16 * 1024 * 1024;
 
-/// Where a backup goes.
+/// The destination of a backup.
 #[non_exhaustive]
 pub enum Destination {
     /// A file, written as `PATH.part`.
@@ -96,8 +96,7 @@ impl PartFile {
         part.push(".part");
         let part = PathBuf::from(part);
         check_replaceable(&part, true)?;
-        let refused =
-            |message| Error::new(Kind::InvalidArgument, message).with("file", part.display());
+        let refused = |message| Error::invalid_argument(message).with("file", part.display());
         let unusable = |error: io::Error| {
             refused("cannot create the backup; check that its directory exists and is writable")
                 .because(error)
@@ -137,7 +136,7 @@ impl PartFile {
 impl Drop for PartFile {
     fn drop(&mut self) {
         if !self.renamed {
-            // The next backup overwrites what cannot be removed.
+            // If this fails, the next backup overwrites the file.
             drop(fs::remove_file(&self.part));
         }
     }
@@ -145,8 +144,7 @@ impl Drop for PartFile {
 
 /// Only an empty file or a backup may be replaced. After a power failure, an `unfinished` one may begin with zeros.
 fn check_replaceable(path: &Path, unfinished: bool) -> Result<()> {
-    let refused =
-        |message| Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
+    let refused = |message| Err(Error::invalid_argument(message).with("file", path.display()));
     if path.file_name().is_none() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return refused("the destination has no file name; name the backup file");
     }

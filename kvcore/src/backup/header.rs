@@ -1,4 +1,4 @@
-//! What a backup says about itself: its header, its totals, and the public summary of both.
+//! Backup metadata: the header, the totals, and the public summary of both.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,10 +11,10 @@ use crate::types::{ClusterId, Error, Kind, Result, Revision};
 
 /// How far a restore raises the revision counters if the wall clock cannot be used.
 const REVISION_GAP: Revision = 1 << 40;
-/// These leave room for a restored cluster to count on within a signed 64-bit integer.
-const LARGEST_REVISION: Revision = 1 << 62;
-const LARGEST_FLOOR: Revision = 1 << 60;
-/// A wall clock is wrong if it is before 2020, or this far behind the one that dated the backup. In microseconds.
+/// These leave headroom for a restored cluster's revisions within a signed 64-bit integer.
+const MAX_REVISION: Revision = 1 << 62;
+const MAX_FLOOR: Revision = 1 << 60;
+/// A wall clock is wrong if it is before 2020, or this far behind the backup's timestamp. In microseconds.
 const EARLIEST_TIME: u64 = 1_577_836_800_000_000;
 const CLOCK_SKEW: u64 = 300_000_000;
 
@@ -34,7 +34,7 @@ pub struct Header {
     /// Whether the source required TLS.
     #[serde(default)]
     pub tls: bool,
-    /// Whether the source's partitions split by themselves.
+    /// Whether the source's partitions split automatically.
     #[serde(default)]
     pub auto_split: bool,
     /// Whether the source had `partitions="auto"`.
@@ -61,24 +61,25 @@ impl Header {
             earlier.check_new(rule)?;
             earlier.push(rule.clone());
         }
-        match self.revision <= LARGEST_REVISION {
+        match self.revision <= MAX_REVISION {
             true => Ok(()),
             false => Err(Error::new(Kind::Corruption, "the revision is out of range")),
         }
     }
 
-    /// The revision counter of every partition after a restore: normally the wall clock in microseconds. No partition counts
-    /// that fast, so this is above the revisions of the source, and of every cluster that was restored earlier.
+    /// The revision counter of every partition after a restore: normally the wall clock in microseconds. No counter
+    /// grows that fast, so this is above the revisions of the source, and of every cluster restored earlier.
     ///
     /// # Errors
     /// `InvalidArgument` for a floor that is too high.
     pub fn restored_revision(&self, floor: Revision, now_ms: u64) -> Result<Revision> {
-        if floor > LARGEST_FLOOR {
-            return Err(Error::new(Kind::InvalidArgument, "revision_floor is too high")
-                .with("limit", LARGEST_FLOOR));
+        if floor > MAX_FLOOR {
+            return Err(
+                Error::invalid_argument("revision_floor is too high").with("limit", MAX_FLOOR)
+            );
         }
         let [now, created] =
-            [now_ms, self.created_ms].map(|ms| ms.saturating_mul(1000).min(LARGEST_FLOOR));
+            [now_ms, self.created_ms].map(|ms| ms.saturating_mul(1000).min(MAX_FLOOR));
         let usable = self.revision < created && now >= EARLIEST_TIME && now + CLOCK_SKEW >= created;
         let gap = if usable { 0 } else { REVISION_GAP };
         Ok((self.revision.max(created) + now.saturating_sub(created) + gap).max(floor))
@@ -116,7 +117,7 @@ impl Header {
             "the new cluster needs at least as many partitions as the backup; create another with partitions={}, or restore into a data directory",
             self.settings.partitions
         );
-        Err(Error::new(Kind::InvalidArgument, message)
+        Err(Error::invalid_argument(message)
             .with("partitions", partitions)
             .with("backup", self.settings.partitions))
     }
@@ -133,7 +134,7 @@ pub struct Totals {
     pub omitted: u64,
 }
 
-/// Where and when a backup was taken, as its header says.
+/// The source cluster and time of a backup, from its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupOrigin {

@@ -104,7 +104,7 @@ fn swapped_blocks_are_detected() {
 fn an_unfinished_backup_leaves_the_earlier_one_and_excludes_others() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("backup");
-    // What a power failure may leave.
+    // A power failure may leave a zero-filled file.
     fs::write(path.with_extension("part"), [0; 100]).unwrap();
     begin(&path, &["old"]).finish().unwrap();
     let unfinished = begin(&path, &["new"]);
@@ -145,7 +145,7 @@ fn other_files_are_never_replaced() {
 }
 
 #[test]
-fn restored_revisions_pass_the_source_and_earlier_restores() {
+fn restored_revisions_exceed_the_source_and_earlier_restores() {
     let start = header().created_ms;
     let backup = |revision, after_ms| Header { revision, created_ms: start + after_ms, ..header() };
     let restore =

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::types::Revision;
 
-/// How far a backup, a verification or a restore is.
+/// The progress of a backup, verification or restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
@@ -13,9 +13,9 @@ pub struct Progress {
     pub keys: u64,
     /// Their bytes, with the values and uncompressed.
     pub bytes: u64,
-    /// The work that is done, in the unit of `total`.
+    /// Completed work, in the unit of `total`.
     pub done: u64,
-    /// All the work; 0 if that is unknown.
+    /// Total work; 0 if unknown.
     pub total: u64,
 }
 

@@ -12,7 +12,7 @@ use super::options::Progress;
 use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER, VERSION};
 use crate::types::{Error, Kind, Result};
 
-/// Where a backup comes from.
+/// The input to read a backup from.
 #[non_exhaustive]
 pub enum Source {
     /// A file.
@@ -37,7 +37,7 @@ pub fn open_file(path: &Path) -> Result<(File, u64)> {
         found => Ok((file, found.len())),
     });
     opened.map_err(|error| {
-        Error::new(Kind::InvalidArgument, "cannot open the backup; check its path and permissions")
+        Error::invalid_argument("cannot open the backup; check its path and permissions")
             .with("file", path.display())
             .because(error)
     })
@@ -72,10 +72,10 @@ impl Reader {
     /// As [`open`](Reader::open).
     pub fn new(input: Box<dyn Read + Send>, size: u64) -> Result<Reader> {
         let mut frames = Frames { input, offset: 0, checksum: 0 };
-        let magic = frames.up_to(MAGIC.len())?;
+        let magic = frames.read_up_to(MAGIC.len())?;
         if !MAGIC.starts_with(&magic) {
             let message = "this is not a distkv backup; decrypt or decompress it first, or use `distkv load` for a dump";
-            return Err(Error::new(Kind::InvalidArgument, message));
+            return Err(Error::invalid_argument(message));
         }
         let version = frames.array()?;
         if !(1..=VERSION).contains(&u16::from_le_bytes(version)) {
@@ -99,8 +99,7 @@ impl Reader {
         &self.header
     }
 
-    /// Passes each block's records to `visit`, then checks that the backup is complete. Returns its summary, and a number
-    /// that tells it from other backups.
+    /// Passes each block's records to `visit`, then checks that the backup is complete. Returns its summary and id.
     ///
     /// # Errors
     /// `Corruption` if it is truncated or corrupt; those of `visit`; `Internal` if it cannot be read.
@@ -139,7 +138,7 @@ impl Reader {
         if (totals.keys, totals.bytes) != (seen.keys, seen.bytes) {
             return Err(frames.corrupt("the totals do not match the contents"));
         }
-        if !frames.up_to(1)?.is_empty() {
+        if !frames.read_up_to(1)?.is_empty() {
             return Err(frames.corrupt("there is data after its end"));
         }
         let id = self.header.created_ms << 32 | u64::from(frames.checksum);
@@ -161,7 +160,7 @@ impl Frames {
         if length > FRAME_BYTES {
             return Err(self.corrupt("a frame is too large"));
         }
-        let payload = self.up_to(length)?;
+        let payload = self.read_up_to(length)?;
         self.checksum =
             crc32c::crc32c_append(crc32c::crc32c_append(self.checksum, &head), &payload);
         match u32::from_le_bytes(self.array()?) == self.checksum {
@@ -171,14 +170,14 @@ impl Frames {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        self.up_to(N)?.try_into().map_err(|_| {
+        self.read_up_to(N)?.try_into().map_err(|_| {
             let message = "the backup is truncated: it was interrupted or copied incompletely; use another copy or an earlier backup";
             Error::new(Kind::Corruption, message).with("bytes", self.offset)
         })
     }
 
-    /// Fewer bytes only at the end of the input.
-    fn up_to(&mut self, length: usize) -> Result<Vec<u8>> {
+    /// Returns fewer bytes only at the end of the input.
+    fn read_up_to(&mut self, length: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(length);
         let read = self.input.by_ref().take(length as u64).read_to_end(&mut bytes);
         self.offset +=

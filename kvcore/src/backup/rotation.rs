@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::types::{ClusterId, Error, Kind, Result};
+use crate::types::{ClusterId, Error, Result};
 
 /// The end of the year 9999, the last that can be formatted.
 const LATEST_MS: u64 = 253_402_300_799_000;
@@ -18,10 +18,10 @@ pub(crate) fn prepare(
     time_ms: u64,
 ) -> Result<PathBuf> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| {
-        Error::new(Kind::InvalidArgument, "backup_dir is no directory, and cannot be created")
+        Error::invalid_argument("backup_dir is not a directory, and cannot be created")
             .because(error)
     })?;
-    // Those of members that were killed could otherwise fill the disk.
+    // Partial files left by killed members could otherwise fill the disk.
     for (_, path) in list(dir, cluster, ".backup.part")?.into_iter().filter(|it| it.0 < number) {
         fs::remove_file(path)?;
     }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_oldest_of_this_cluster_are_deleted_whatever_the_clock_did() {
+    fn only_this_clusters_oldest_backups_are_deleted_regardless_of_clock() {
         let dir = tempfile::tempdir().unwrap();
         let files = [(1, 1, u64::MAX), (1, 2, 9000), (1, 3, 0), (2, 1, 0)];
         let files = files.map(|(cluster, number, ms)| {

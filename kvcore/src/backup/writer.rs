@@ -10,7 +10,7 @@ use super::header::{BackupInfo, Header, Totals};
 use super::options::Progress;
 use super::reader::{Reader, Source};
 use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// Writes a header, blocks and the trailer. A backup without its trailer does not verify.
 pub struct Writer {
@@ -18,7 +18,7 @@ pub struct Writer {
     header: Option<Header>,
     totals: Totals,
     written: u64,
-    /// Of all bytes so far, except the checksums.
+    /// Covers all bytes so far, except the checksums.
     checksum: u32,
 }
 
@@ -38,7 +38,7 @@ impl Writer {
     /// `InvalidArgument` if it would replace another cluster's backup; `StorageFull`, `Internal`.
     pub fn begin(&mut self, header: Header) -> Result<()> {
         header.validate()?;
-        self.output.replaces().map_or(Ok(()), |path| check_successor(path, &header))?;
+        self.output.replaces().map_or(Ok(()), |path| check_may_replace(path, &header))?;
         if self.header.is_some() {
             self.output.rewind().map_err(unwritable)?;
             (self.totals, self.written, self.checksum) = (Totals::default(), 0, 0);
@@ -67,7 +67,7 @@ impl Writer {
         Progress { keys: self.totals.keys, bytes: self.totals.bytes, done: partitions, total }
     }
 
-    /// Writes the trailer. A file is then synced and gets its name.
+    /// Writes the trailer. A file is then synced and renamed.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
@@ -99,7 +99,7 @@ impl Writer {
 }
 
 /// After a disaster, the backup at the destination may be the last copy of the data.
-fn check_successor(path: &Path, new: &Header) -> Result<()> {
+fn check_may_replace(path: &Path, new: &Header) -> Result<()> {
     let Ok(old) = Reader::open(Source::File(path.into())) else { return Ok(()) };
     let message = match old.header() {
         old if old.cluster != new.cluster => {
@@ -110,7 +110,7 @@ fn check_successor(path: &Path, new: &Header) -> Result<()> {
         }
         _ => return Ok(()),
     };
-    Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()))
+    Err(Error::invalid_argument(message).with("file", path.display()))
 }
 
 fn json(value: &impl Serialize) -> Result<Vec<u8>> {

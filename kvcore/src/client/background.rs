@@ -1,4 +1,4 @@
-//! The owner of a client's long-running tasks: those of watches, leases and locks.
+//! State shared by a client's clones, and the long-running tasks of its watches, leases and locks.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -10,61 +10,51 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::operations::Client;
-use super::queues::claim::Job;
 use super::queues::claim_callers::Callers;
+use super::queues::job::Job;
 use super::queues::unfinished::Unfinished;
-use super::queues::warnings::Warnings;
-use super::transaction::validate::DeletionCounts;
-use super::watch::Hub;
+use super::transaction::deletion_counts::DeletionCounts;
+use super::watch::hub::Hub;
 use crate::types::Result;
 
 /// The longest that closing a client waits for releases.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Each task ends when its handles are gone, and all end when the client is closed.
+#[derive(Default)]
 pub(super) struct Background {
-    /// `None` once closed.
-    tasks: Mutex<Option<JoinSet<()>>>,
+    tasks: Mutex<Tasks>,
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
-    /// Whether a node has reported that all members take batches of puts with TTLs.
+    /// Whether a node has reported that all members accept batches of puts with TTLs.
     pub(super) batches_ttls: AtomicBool,
     pub(super) deletion_counts: DeletionCounts,
     /// The time and the counter in the latest job id.
     pub(super) latest_job: Mutex<(u64, u16)>,
     pub(super) unfinished: Unfinished,
     pub(super) claims: Callers<Result<Option<Job>>>,
-    pub(super) warnings: Warnings,
+    /// Queue warnings that wait for stderr; `None` unless a thread is writing them.
+    pub(super) warnings: Arc<Mutex<Option<String>>>,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
-    /// Tells those tasks to finish.
+    /// Signals those tasks to finish.
     pub(super) closing: watch::Sender<bool>,
 }
 
-impl Default for Background {
-    fn default() -> Background {
-        Background {
-            tasks: Mutex::new(Some(JoinSet::new())),
-            removed_expiry: AtomicBool::default(),
-            batches_ttls: AtomicBool::default(),
-            deletion_counts: DeletionCounts::default(),
-            latest_job: Mutex::default(),
-            unfinished: Unfinished::default(),
-            claims: Callers::default(),
-            warnings: Warnings::default(),
-            hub: Hub::default(),
-            releasing: Arc::default(),
-            closing: watch::Sender::new(false),
-        }
+/// `None` once the client is closed.
+struct Tasks(Option<JoinSet<()>>);
+
+impl Default for Tasks {
+    fn default() -> Tasks {
+        Tasks(Some(JoinSet::new()))
     }
 }
 
 impl Background {
     /// Starts a task, or drops it if the client is closed. To be called inside the runtime.
     pub(super) fn spawn(&self, task: BoxFuture<'static, ()>) {
-        if let Some(tasks) = self.tasks.lock().as_mut() {
+        if let Some(tasks) = self.tasks.lock().0.as_mut() {
             while tasks.try_join_next().is_some() {}
             tasks.spawn(task);
         }
@@ -77,16 +67,13 @@ impl Background {
     }
 
     pub(super) fn close(&self) {
-        let tasks = self.tasks.lock().take();
+        let tasks = self.tasks.lock().0.take();
         drop(tasks);
     }
-}
 
-impl Client {
-    /// Stops all renewal. The future, if any, waits briefly for all pending releases.
-    pub fn finish_releases(&self) -> Option<impl Future<Output = ()> + use<>> {
-        self.background.closing.send_replace(true);
-        let background = self.background.clone();
+    pub(super) fn finish_releases(self: &Arc<Self>) -> Option<impl Future<Output = ()> + use<>> {
+        self.closing.send_replace(true);
+        let background = self.clone();
         let pending = move || Arc::strong_count(&background.releasing) > 1;
         let any = pending();
         any.then_some(async move {

@@ -14,7 +14,7 @@ impl Client {
     /// Declares a rule, unless it exists.
     ///
     /// # Errors
-    /// `InvalidArgument` with the cause; `Unsupported` below feature level 9; as [`ask`](Client::ask).
+    /// `InvalidArgument` with the cause; `Unsupported` below feature level 9; as [`request`](Client::request).
     pub async fn colocate(&self, prefix: Bytes, segments: u32, timeout: Duration) -> Result<()> {
         let rule = Colocation { prefix, segments };
         rule.validate()?;
@@ -31,7 +31,7 @@ impl Client {
     /// The rules that users have declared, oldest first.
     ///
     /// # Errors
-    /// As [`ask`](Client::ask).
+    /// As [`request`](Client::request).
     pub async fn colocations(&self, timeout: Duration) -> Result<Vec<Colocation>> {
         let mut all = Vec::from(self.exchange_rules(None, timeout).await?);
         all.retain(|rule| *rule != Colocation::QUEUES);
@@ -64,9 +64,11 @@ impl Client {
     }
 
     async fn exchange_rules(&self, subject: Option<Subject>, timeout: Duration) -> Result<Rules> {
-        let answer: message::Colocated =
-            self.ask_upgraded(message::Colocate { subject }.into(), timeout).await?.try_into()?;
-        self.layout.learn_rules(&answer.rules);
-        Ok(convert::rules(&answer.rules))
+        let reply: message::Colocated = self
+            .request_upgraded(message::Colocate { subject }.into(), timeout)
+            .await?
+            .try_into()?;
+        self.layout.learn_rules(&reply.rules);
+        Ok(convert::rules(&reply.rules))
     }
 }

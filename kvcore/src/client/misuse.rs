@@ -42,7 +42,7 @@ pub enum Misuse {
 }
 
 impl Misuse {
-    pub(crate) fn note_failed_try_lock() {
+    pub(crate) fn record_failed_try_lock() {
         TRY_LOCK_FAILED.store(true, Ordering::Relaxed);
     }
 
@@ -63,7 +63,7 @@ impl Misuse {
             }
             Misuse::NullFence if !TRY_LOCK_FAILED.load(Ordering::Relaxed) => return None,
             Misuse::NullFence => {
-                "a write is not fenced because its `fence` argument is no lock; check that the lock was acquired, or omit the argument"
+                "a write is not fenced because its `fence` argument is not a lock; check that the lock was acquired, or omit the argument"
             }
             Misuse::RemovedExpiry => {
                 "an increment or update removed the ttl or lease of its key, which is now permanent; pass ttl for a counter that expires, or set keep_ttl to true to keep the expiry, or to false if this is intended"
@@ -84,7 +84,7 @@ impl Misuse {
                 "a bulk delete removes the jobs of a queue; use delete_prefix_keeping_locks_and_jobs, clear(keep_jobs=True) in Python, or --keep-jobs"
             }
             Misuse::UnfinishedJob => {
-                "a consumer waits in claim while a job that it claimed earlier is neither acknowledged nor retried, so nobody else gets that job; unless another thread is working on it, end each job on every path, or use the queue's worker"
+                "a consumer waits in claim while a job that it claimed earlier is neither acknowledged nor retried, so no other consumer gets that job; unless another thread is working on it, end each job on every path, or use the queue's worker"
             }
             Misuse::DeletedLock => {
                 "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"

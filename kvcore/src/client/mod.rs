@@ -4,7 +4,7 @@
 //! - `session` numbers writes so that retries are deduplicated.
 //! - `retry` retries until a response or the deadline.
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
-//! - `kv` has gets, scans and operations on many keys, and `key_groups` declares rules.
+//! - `kv` has gets, puts, scans and operations on many keys, and `key_groups` declares rules.
 //! - `transaction` collects reads and writes for one commit.
 //! - `coordination` has TTLs, leases and locks, `queues` jobs and workers, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
@@ -30,24 +30,28 @@ mod session;
 mod transaction;
 mod watch;
 
-pub use batching::read_batcher::ReadResult;
-pub use batching::waiter::{Sending, Waiter};
-pub use coordination::renewal::{Holder, Renewal};
+pub use batching::read_queue::ReadResult;
+pub use batching::waiter::{BatchTask, Waiter};
+pub use coordination::holder::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;
+pub use kv::pair::Pair;
 pub use kv::prefix::Keep;
-pub use kv::scan::{Pair, Query, Scan, behind, key_range};
+pub use kv::scan::{Query, Scan, key_range, prefix_end};
 pub use misuse::Misuse;
 pub use operations::{Attempt, Client, revision};
-pub use queues::claim::Job;
-pub use queues::end::Claim;
+pub use queues::claim_token::Claim;
+pub use queues::job::Job;
 pub use queues::worker::{Run, Worker};
 pub use recovery::{PrefixRestoreOptions, RestoredPrefix};
+pub use routing::mode::RoutingMode;
 pub use routing::router::Router;
 pub(crate) use routing::router::{HostedNode, LocalNode, RouterSeed};
-pub use routing::way::Way;
 pub use transaction::Transaction;
 pub(crate) use watch::WatchLimits;
 #[doc(hidden)]
 pub use watch::rewrite_cursor;
 pub use watch::{Event, Watch, WatchQuery};
+
+// Released names.
+pub use self::{BatchTask as Sending, RoutingMode as Way, prefix_end as behind};

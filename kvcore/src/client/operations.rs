@@ -1,39 +1,37 @@
-//! The client and its single-key operations: validation, routing and retries.
+//! The client and its request path: sessions, routing and retries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{FutureExt, TryFutureExt};
 use tokio::time::Instant;
 
 use super::background::Background;
-use super::batching::batcher::{self, Batcher};
-use super::batching::read_batcher::ReadBatcher;
-use super::batching::waiter::{Sending, Waiter};
+use super::batching::put_queue::Batcher;
+use super::batching::read_queue::ReadBatcher;
 use super::retry::{self, WhenBlocked};
 use super::routing::layout::KnownLayout;
-use super::routing::way::Way;
+use super::routing::mode::RoutingMode;
 use super::session::Session;
 use crate::rpc::ClusterTime;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
-    Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,
-    PartitionId, Result, Revision, Seam, SessionId, level,
+    Budget, Command, Environment, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,
+    PartitionId, Result, Revision, SessionId, level,
 };
 
-/// The verbs over a cluster. Cheap to clone; all clones share one session.
+/// A client of one cluster. Cheap to clone; all clones share one session.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) way: Way,
+    pub(super) routing: RoutingMode,
     pub(super) session: Session,
-    pub(super) seam: Seam,
+    pub(super) env: Environment,
     pub(super) limits: Limits,
     pub(super) in_flight: Budget,
     pub(super) layout: KnownLayout,
     pub(super) batcher: Batcher,
-    pub(super) reads: ReadBatcher,
+    pub(super) reads: Arc<ReadBatcher>,
     pub(super) background: Arc<Background>,
     /// Whether the writes of this clone warn if they remove an expiry.
     pub(super) report_expiry: bool,
@@ -41,14 +39,14 @@ pub struct Client {
     pub(super) deleting: bool,
 }
 
-/// How a caller numbers a change in a session of his own, so that it is recognized wherever and however often it is sent.
+/// Identifies a write in a caller-managed session, so that retries through any node are deduplicated.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt {
-    /// His session: not 0.
+    /// The session id; not 0.
     pub session: SessionId,
-    /// The session's number for this change: at least 1, larger for each new one, the same for each attempt.
+    /// The sequence number: at least 1, increasing with each new write, and unchanged on retries.
     pub sequence: u64,
-    /// The lowest sequence that he has no answer to yet.
+    /// The lowest sequence number that has no reply yet.
     pub lowest_unanswered: u64,
     /// The log time after which an attempt is refused, in milliseconds since 1970.
     pub not_after_ms: u64,
@@ -57,12 +55,9 @@ pub struct Attempt {
 impl Attempt {
     pub(super) fn check(&self) -> Result<()> {
         if self.session.0 == 0 || self.sequence == 0 {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "session and sequence must be at least 1",
-            )
-            .with("session", self.session)
-            .with("sequence", self.sequence));
+            return Err(Error::invalid_argument("session and sequence must be at least 1")
+                .with("session", self.session)
+                .with("sequence", self.sequence));
         }
         Ok(())
     }
@@ -75,81 +70,46 @@ impl Attempt {
 
 impl Client {
     /// A client with a new session.
-    pub fn new(way: Way, limits: Limits, seam: Seam) -> Client {
-        let session = Session::new(seam.clone());
+    pub fn new(routing: RoutingMode, limits: Limits, env: Environment) -> Client {
+        let session = Session::new(env.clone());
         let in_flight = Budget::new(limits.inflight_bytes);
-        let layout = match &way {
-            Way::Here(_) => KnownLayout::default(),
-            Way::Routed(router) => router.layout(),
+        let layout = match &routing {
+            RoutingMode::Here(_) => KnownLayout::default(),
+            RoutingMode::Routed(router) => router.layout(),
         };
         Client {
-            way,
+            routing,
             session,
-            seam,
+            env,
             limits,
             in_flight,
             layout,
             batcher: Batcher::default(),
-            reads: ReadBatcher::default(),
+            reads: Arc::default(),
             background: Arc::default(),
             report_expiry: false,
             deleting: false,
         }
     }
 
-    /// The same for a cluster that is known to have so many root partitions.
+    /// Sets the known number of root partitions.
     #[must_use]
-    pub fn among(self, partitions: u16) -> Client {
+    pub fn with_partitions(self, partitions: u16) -> Client {
         self.layout.set_roots(partitions);
         self
     }
 
-    /// Sets the value of a key; its new revision. With `if_revision` only if the key has that revision, 0 for
-    /// none.
-    ///
-    /// # Errors
-    /// `Conflict` if it has another; `InvalidArgument`, `TooLarge`, `Overloaded`, `Unavailable`, `Timeout`,
-    /// `SessionExpired`, and what the leader met: `StorageFull`, `Internal`.
-    pub async fn put(
-        &self,
-        key: Bytes,
-        value: Bytes,
-        if_revision: Option<Revision>,
-        timeout: Duration,
-    ) -> Result<Revision> {
-        self.limits.check_key(&key)?;
-        self.limits.check_value(&value)?;
-        revision(self.mutate(Mutation::Put { key, value, if_revision }, timeout).await?)
+    /// A clone with different routing.
+    pub fn with_routing(&self, routing: RoutingMode) -> Client {
+        Client { routing, batcher: Batcher::default(), background: Arc::default(), ..self.clone() }
     }
 
-    /// Removes a key; whether it existed. With `if_revision` only if it has that revision.
-    ///
-    /// # Errors
-    /// As [`put`](Client::put).
-    pub async fn delete(
-        &self,
-        key: Bytes,
-        if_revision: Option<Revision>,
-        timeout: Duration,
-    ) -> Result<bool> {
-        self.limits.check_key(&key)?;
-        match self.mutate(Mutation::Delete { key, if_revision }, timeout).await? {
-            Outcome::Deleted { existed } => Ok(existed),
-            _ => Err(unexpected()),
-        }
+    /// As [`with_routing`](Client::with_routing) without its allocations: it shares the batches of puts and the polls of watches.
+    pub fn with_routing_shared(&self, routing: RoutingMode) -> Client {
+        Client { routing, ..self.clone() }
     }
 
-    /// The same client, by another way.
-    pub fn by(&self, way: Way) -> Client {
-        Client { way, batcher: Batcher::default(), background: Arc::default(), ..self.clone() }
-    }
-
-    /// As [`by`](Client::by) without its allocations: it shares the batches of puts and the polls of watches.
-    pub fn sharing_by(&self, way: Way) -> Client {
-        Client { way, ..self.clone() }
-    }
-
-    /// Makes a change that is numbered by the caller's own session, as for [`put`](Client::put).
+    /// Applies a mutation in the caller's own session.
     ///
     /// # Errors
     /// As [`put`](Client::put); `InvalidArgument` for a session or a sequence of 0.
@@ -160,89 +120,93 @@ impl Client {
         timeout: Duration,
     ) -> Result<Outcome> {
         attempt.check()?;
-        let _room = self.in_flight.take(mutation.weight())?;
+        let _permit = self.in_flight.take(mutation.weight())?;
         let partition = mutation.key().and_then(|key| self.partition(key));
         self.command(partition, attempt.command(mutation), timeout).await
     }
 
-    /// Asks any node something that is not about a key. Asked again if the node cannot answer.
+    /// Sends a request that involves no key to any node, with retries.
     ///
     /// # Errors
-    /// `Unavailable`, `Timeout`, and what the node answers.
-    pub async fn ask(&self, question: request::Body, timeout: Duration) -> Result<reply::Body> {
-        let asked = retry::until(timeout, self.seam.entropy.next_u64(), |left| {
+    /// `Unavailable`, `Timeout`, and errors from the node.
+    pub async fn request(&self, request: request::Body, timeout: Duration) -> Result<reply::Body> {
+        let call = retry::run(timeout, self.env.entropy.next_u64(), |remaining| {
             self.any_node()
-                .call(question.clone(), left)
-                .map_err(|error| self.way.failed(None, error))
+                .call(request.clone(), remaining)
+                .map_err(|error| self.routing.on_failure(None, error))
         });
-        asked.await
+        call.await
     }
 
-    /// As [`ask`](Client::ask), but only of the node at the first endpoint.
-    pub(crate) async fn ask_endpoint(
+    /// As [`request`](Client::request), but only to the node at the first endpoint.
+    pub(crate) async fn call_endpoint(
         &self,
-        question: request::Body,
+        request: request::Body,
         timeout: Duration,
     ) -> Result<reply::Body> {
-        let Way::Routed(router) = &self.way else { return self.ask(question, timeout).await };
-        let asked = retry::until(timeout, self.seam.entropy.next_u64(), |left| {
-            let answer = router.first_endpoint().call(question.clone(), left);
-            answer.map_err(|error| self.way.failed(None, error))
+        let RoutingMode::Routed(router) = &self.routing else {
+            return self.request(request, timeout).await;
+        };
+        let call = retry::run(timeout, self.env.entropy.next_u64(), |remaining| {
+            let reply = router.first_endpoint().call(request.clone(), remaining);
+            reply.map_err(|error| self.routing.on_failure(None, error))
         });
-        asked.await
+        call.await
     }
 
     /// The time to use wherever it is compared with that of another process.
     pub(super) fn time(&self) -> ClusterTime {
-        match &self.way {
-            Way::Here(peer) => {
-                peer.time().unwrap_or_else(|| ClusterTime::new(self.seam.clock.clone()))
+        match &self.routing {
+            RoutingMode::Here(peer) => {
+                peer.time().unwrap_or_else(|| ClusterTime::new(self.env.clock.clone()))
             }
-            Way::Routed(router) => router.time().clone(),
+            RoutingMode::Routed(router) => router.time().clone(),
         }
     }
 
     /// The node in this process, or else any member.
     pub(super) fn any_node(&self) -> crate::rpc::Peer {
-        match &self.way {
-            Way::Here(peer) => peer.clone(),
-            Way::Routed(router) => router.anybody(),
+        match &self.routing {
+            RoutingMode::Here(peer) => peer.clone(),
+            RoutingMode::Routed(router) => router.any_node(),
         }
     }
 
-    /// As [`ask`](Client::ask), for a request that older versions do not know: tries other nodes after such a one.
+    /// As [`request`](Client::request), but tries other nodes if one is too old to support the request.
     ///
     /// # Errors
-    /// As [`ask`](Client::ask); `Unsupported` if no node that answers knows it.
-    pub async fn ask_upgraded(
+    /// As [`request`](Client::request); `Unsupported` if no reachable node supports it.
+    pub async fn request_upgraded(
         &self,
-        question: request::Body,
+        request: request::Body,
         timeout: Duration,
     ) -> Result<reply::Body> {
-        let deadline = Instant::now() + timeout.min(retry::LONGEST);
-        let first = self.ask(question.clone(), timeout).await;
-        self.or_upgraded(first, question, deadline).await
+        let deadline = retry::deadline_after(timeout);
+        let first = self.request(request.clone(), timeout).await;
+        self.or_upgraded(first, request, deadline).await
     }
 
-    /// The first answer; or, if that node does not know the request, the answer of one that does.
+    /// Returns `first`, unless that node does not support the request; then tries the other members.
     pub(super) async fn or_upgraded(
         &self,
         first: Result<reply::Body>,
-        question: request::Body,
+        request: request::Body,
         deadline: Instant,
     ) -> Result<reply::Body> {
-        let unknown = |answer: &Result<_>| {
-            answer
+        let unknown = |reply: &Result<_>| {
+            reply
                 .as_ref()
                 .is_err_and(|error| error.kind() == Kind::Unsupported && !level::is_too_low(error))
         };
-        let (true, Way::Routed(router)) = (unknown(&first), &self.way) else { return first };
+        let (true, RoutingMode::Routed(router)) = (unknown(&first), &self.routing) else {
+            return first;
+        };
         for peer in router.members() {
-            let left = || deadline.saturating_duration_since(Instant::now());
-            if peer.connect(left() / 4).await.is_ok() {
-                let answer = peer.call(question.clone(), left()).await;
-                if !unknown(&answer) {
-                    return answer;
+            let remaining = || deadline.saturating_duration_since(Instant::now());
+            if peer.connect(remaining() / 4).await.is_ok() {
+                let reply = peer.call(request.clone(), remaining()).await;
+                if !unknown(&reply) {
+                    return reply;
                 }
             }
         }
@@ -252,10 +216,10 @@ impl Client {
         ))
     }
 
-    /// The partitions, as far as their splits are known.
+    /// The known partition layout.
     ///
     /// # Errors
-    /// As [`ask`](Client::ask).
+    /// As [`request`](Client::request).
     pub(super) async fn layout(&self, timeout: Duration) -> Result<Layout> {
         if self.layout.get().is_none() {
             Box::pin(self.fetch_routes(timeout)).await?;
@@ -265,100 +229,71 @@ impl Client {
     }
 
     pub(super) async fn fetch_routes(&self, timeout: Duration) -> Result<()> {
-        self.layout.learn_routes(&self.ask(message::Route {}.into(), timeout).await?.try_into()?);
+        self.layout
+            .learn_routes(&self.request(message::Route {}.into(), timeout).await?.try_into()?);
         Ok(())
     }
 
-    /// The partition of a key, where it matters who is asked.
+    /// The partition of a key, if this client does its own routing.
     pub(super) fn partition(&self, key: &[u8]) -> Option<PartitionId> {
-        match &self.way {
-            Way::Here(_) => None,
-            Way::Routed(_) => self.layout.leaf_of(key),
+        match &self.routing {
+            RoutingMode::Here(_) => None,
+            RoutingMode::Routed(_) => self.layout.leaf_of(key),
         }
     }
 
-    pub(super) async fn mutate(&self, mutation: Mutation, timeout: Duration) -> Result<Outcome> {
-        let room = self.in_flight.take(mutation.weight())?;
-        let partition = mutation.key().and_then(|key| self.layout.leaf_of(key));
-        match (partition, mutation) {
-            (Some(partition), Mutation::Put { key, value, if_revision: None })
-                if batcher::takes(&key, &value) =>
-            {
-                self.share(partition, (key, value), None, room, timeout).await
-            }
-            // Apart, so that the others are small.
-            (partition, mutation) => Box::pin(self.settle(partition, mutation, timeout)).await,
-        }
+    /// Stops all renewal. The future, if any, waits briefly for all pending releases.
+    pub fn finish_releases(&self) -> Option<impl Future<Output = ()> + use<>> {
+        self.background.finish_releases()
     }
 
-    /// Makes a put that shares its call with others, and tells whoever waits for it. To be called inside the runtime. The
-    /// call ends with the last who holds what this returns.
-    ///
-    /// # Errors
-    /// Key and value, if it is not such a put, or is refused: [`put`](Client::put) says why.
-    pub fn put_for(
-        &self,
-        waiter: impl FnOnce() -> Box<dyn Waiter>,
-        (key, value): (Bytes, Bytes),
-        timeout: Duration,
-    ) -> std::result::Result<Arc<Sending>, (Bytes, Bytes)> {
-        let fits = self.limits.check_key(&key).and_then(|()| self.limits.check_value(&value));
-        let partition = self.layout.leaf_of(&key).filter(|_| fits.is_ok());
-        let Some(partition) = partition.filter(|_| batcher::takes(&key, &value)) else {
-            return Err((key, value));
-        };
-        let put = Change::Put { key: &key, value: &value };
-        let Ok(room) = self.in_flight.take(put.weight()) else { return Err((key, value)) };
-        Ok(self.share_for(waiter(), partition, (key, value), room, timeout))
-    }
-
-    /// Ends batched calls; whoever waits for them hears `Cancelled`. Ends watches and renewals too.
+    /// Fails batched calls with `Cancelled`, and stops watches and renewals.
     pub fn close(&self) {
         self.batcher.close();
         self.background.close();
     }
 
-    /// Makes a change to a partition, numbered by the client's own session.
-    pub(super) async fn settle(
+    /// Applies a mutation exactly once, in the client's session.
+    pub(super) async fn submit(
         &self,
         partition: Option<PartitionId>,
         mutation: Mutation,
         timeout: Duration,
     ) -> Result<Outcome> {
-        self.settle_renewed(partition, mutation, WhenBlocked::Retry, timeout, |_| {}).await
+        self.submit_with(partition, mutation, WhenBlocked::Retry, timeout, |_| {}).await
     }
 
-    /// The same for a change that may not be wanted as a whole any more when it is tried again: before each attempt
-    /// `renew` makes it what it is to be.
-    pub(super) async fn settle_renewed<T: TryFrom<message::Executed, Error = Error>>(
+    /// As `submit`, but `update` may modify the mutation before each attempt.
+    pub(super) async fn submit_with<T: TryFrom<message::Executed, Error = Error>>(
         &self,
         partition: Option<PartitionId>,
         mutation: Mutation,
         blocked: WhenBlocked,
         timeout: Duration,
-        mut renew: impl FnMut(&mut Mutation) + Send,
+        mut update: impl FnMut(&mut Mutation) + Send,
     ) -> Result<T> {
-        let deadline = Instant::now() + timeout.min(retry::LONGEST);
-        let mut under_way = self.session.begin(&self.time(), partition, mutation, timeout);
+        let deadline = retry::deadline_after(timeout);
+        let mut pending = self.session.begin(&self.time(), partition, mutation, timeout);
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let command = &mut under_way.command;
-            let renewed = || {
-                renew(&mut command.mutation);
-                to_send(partition, command.clone())
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let command = &mut pending.command;
+            let build_request = || {
+                update(&mut command.mutation);
+                to_request(partition, command.clone())
             };
-            let executed =
-                self.attempt(partition, renewed, Freshness::default(), blocked, left).await;
+            let executed = self
+                .execute_with(partition, build_request, Freshness::default(), blocked, remaining)
+                .await;
             let error = match executed.and_then(T::try_from) {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };
             match error.log_time_ms() {
                 Some(log_time_ms) if Instant::now() < deadline => {
-                    under_way.date(partition, log_time_ms);
+                    pending.reset_deadline(partition, log_time_ms);
                     if partition.is_none() {
-                        // So that the next one knows whose time to go by.
-                        self.layout(left).await?;
+                        // So that the next command can use its partition's log time.
+                        self.layout(remaining).await?;
                     }
                 }
                 _ => return Err(error),
@@ -366,19 +301,19 @@ impl Client {
         }
     }
 
-    /// Has a command executed by whoever leads the partition.
+    /// Executes a command at the partition's leader.
     pub(super) async fn command(
         &self,
         partition: Option<PartitionId>,
         command: Command,
         timeout: Duration,
     ) -> Result<Outcome> {
-        let execute = to_send(partition, command);
+        let execute = to_request(partition, command);
         let executed = self.execute(partition, execute, Freshness::default(), timeout).await?;
         Outcome::try_from(executed)
     }
 
-    /// Has an operation executed, by whoever leads the partition or, if that is fresh enough, holds it.
+    /// Executes an operation at the partition's leader or, if `freshness` allows, at any replica.
     pub(super) async fn execute(
         &self,
         partition: Option<PartitionId>,
@@ -386,11 +321,12 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> Result<message::Executed> {
-        self.attempt(partition, || execute.clone(), freshness, WhenBlocked::Retry, timeout).await
+        self.execute_with(partition, || execute.clone(), freshness, WhenBlocked::Retry, timeout)
+            .await
     }
 
-    /// The same with a request that is made anew for each attempt.
-    pub(super) async fn attempt(
+    /// As `execute`, but rebuilds the request for each attempt.
+    pub(super) async fn execute_with(
         &self,
         partition: Option<PartitionId>,
         mut execute: impl FnMut() -> message::Execute + Send,
@@ -398,8 +334,8 @@ impl Client {
         blocked: WhenBlocked,
         timeout: Duration,
     ) -> Result<message::Executed> {
-        retry::until_with(blocked, timeout, self.seam.entropy.next_u64(), |left| {
-            self.send_once(partition, execute(), freshness, left)
+        retry::run_with(blocked, timeout, self.env.entropy.next_u64(), |remaining| {
+            self.send_once(partition, execute(), freshness, remaining)
         })
         .await
     }
@@ -412,23 +348,25 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> impl Future<Output = Result<message::Executed>> {
-        let peer = match (&self.way, partition) {
-            (Way::Here(peer), _) => peer.clone(),
-            (Way::Routed(router), Some(partition)) => match router.hosted(partition, freshness) {
-                Some(peer) => peer.clone(),
-                None if let Some(node) = router.read_host(freshness) => router.node(node),
-                None if freshness.anywhere() => router.holder(partition),
-                None => router.leader(partition),
-            },
-            (Way::Routed(router), None) => router.anybody(),
+        let peer = match (&self.routing, partition) {
+            (RoutingMode::Here(peer), _) => peer.clone(),
+            (RoutingMode::Routed(router), Some(partition)) => {
+                match router.hosted(partition, freshness) {
+                    Some(peer) => peer.clone(),
+                    None if let Some(node) = router.read_host(freshness) => router.node(node),
+                    None if freshness.anywhere() => router.replica(partition),
+                    None => router.leader(partition),
+                }
+            }
+            (RoutingMode::Routed(router), None) => router.any_node(),
         };
         let rules = Some(self.layout.rules_version());
         let execute = message::Execute { report_expiry: self.report_expiry, rules, ..execute };
         // Mapped, because an async block would hold the call twice.
-        peer.call(request::Body::Execute(execute), timeout).map(move |answer| match answer {
+        peer.call(request::Body::Execute(execute), timeout).map(move |reply| match reply {
             Ok(reply::Body::Executed(executed)) => {
-                if let Way::Routed(router) = &self.way {
-                    router.heard(partition, &executed);
+                if let RoutingMode::Routed(router) = &self.routing {
+                    router.on_reply(partition, &executed);
                 }
                 if executed.batches_ttls {
                     self.background.batches_ttls.store(true, Ordering::Relaxed);
@@ -442,13 +380,18 @@ impl Client {
                 Ok(executed)
             }
             Ok(_) => Err(unexpected()),
-            Err(error) => Err(self.way.failed(partition, level::advise_upgrade(error))),
+            Err(error) => Err(self.routing.on_failure(partition, level::advise_upgrade(error))),
         })
     }
 }
 
-/// A command as it is sent.
-fn to_send(partition: Option<PartitionId>, command: Command) -> message::Execute {
+impl From<execute::Operation> for message::Execute {
+    fn from(operation: execute::Operation) -> message::Execute {
+        message::Execute { operation: Some(operation), ..message::Execute::default() }
+    }
+}
+
+fn to_request(partition: Option<PartitionId>, command: Command) -> message::Execute {
     let mut execute = message::Execute::from(command);
     match (&mut execute.operation, partition) {
         (Some(execute::Operation::Batch(batch)), Some(to)) => batch.partition = to.0.into(),
@@ -467,7 +410,7 @@ fn to_send(partition: Option<PartitionId>, command: Command) -> message::Execute
 /// The new revision of a key that was put.
 ///
 /// # Errors
-/// `Internal` if that is not what was done.
+/// `Internal` if the outcome is not that of a put.
 pub fn revision(outcome: Outcome) -> Result<Revision> {
     match outcome {
         Outcome::Put { revision } => Ok(revision),

@@ -11,41 +11,41 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::retry::LONGEST;
+use super::retry::MAX_TIMEOUT;
 use crate::rpc::ClusterTime;
 use crate::types::clock::advance_log_time;
-use crate::types::{Command, Mutation, Owner, PartitionId, Seam, SessionId, limits};
+use crate::types::{Command, Environment, Mutation, Owner, PartitionId, SessionId, limits};
 
-/// How much longer than the call itself a partition recognizes its retries. It also makes up for
-/// clocks that differ between client and leader.
+/// How long after a call's timeout a partition still deduplicates its retries. It also absorbs clock skew between
+/// client and leader.
 const GRACE: Duration = Duration::from_secs(300);
 
-/// How far a session's numbers go beyond its lowest unanswered one. A partition remembers all answers from
-/// there on, and has room for no more than so many of them: while one call waits for long, the others go on
-/// under another session.
+/// The maximum distance of a sequence number from the lowest unanswered one. A partition caches all results in that
+/// range, up to a limit. If one call stalls, later calls therefore move to a new session.
 const WINDOW: u64 = limits::ANSWERS_PER_SESSION as u64 / 2;
 
-/// The session of a client: its number, and which of its commands have no answer yet. Cheap to clone.
+/// A client's session id and unanswered commands. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Session(Arc<Inner>);
 
 struct Inner {
-    seam: Seam,
+    env: Environment,
     commands: Mutex<Commands>,
-    /// What log time partitions were at that do not go by the calendar here, and when that was.
-    told: Mutex<BTreeMap<PartitionId, (u64, Duration)>>,
+    /// For each partition that has rejected a deadline: its log time, and the local monotonic time of the rejection.
+    reported: Mutex<BTreeMap<PartitionId, (u64, Duration)>>,
 }
 
 impl Inner {
-    /// What time it is for a partition, as far as that is known.
+    /// Estimates a partition's log time.
     fn now_ms(&self, time: &ClusterTime, partition: Option<PartitionId>) -> u64 {
-        let told = partition.and_then(|partition| self.told.lock().get(&partition).copied());
-        let Some((log_time_ms, at)) = told else { return time.log_time_ms(partition) };
-        let passed = self.seam.clock.monotonic().saturating_sub(at);
+        let reported =
+            partition.and_then(|partition| self.reported.lock().get(&partition).copied());
+        let Some((log_time_ms, at)) = reported else { return time.log_time_ms(partition) };
+        let elapsed = self.env.clock.monotonic().saturating_sub(at);
         match time.was_read_after(at) {
             // Nodes of an older version do not report their log times, so the refusal remains a lower bound.
-            true => time.log_time_ms(partition).max(advance_log_time(log_time_ms, passed)),
-            false => log_time_ms.saturating_add(millis(passed)),
+            true => time.log_time_ms(partition).max(advance_log_time(log_time_ms, elapsed)),
+            false => log_time_ms.saturating_add(millis(elapsed)),
         }
     }
 }
@@ -57,33 +57,33 @@ struct Commands {
 }
 
 impl Commands {
-    fn new(seam: &Seam) -> Commands {
-        let session = SessionId(seam.entropy.next_u64());
+    fn new(env: &Environment) -> Commands {
+        let session = SessionId(env.entropy.next_u64());
         Commands { session, last: 0, unanswered: BTreeSet::new() }
     }
 
-    /// The lowest number that has no answer; the next one if all have.
+    /// The lowest unanswered sequence number, or the next one if there is none.
     fn lowest(&self) -> u64 {
         self.unanswered.first().copied().unwrap_or(self.last + 1)
     }
 }
 
-/// A command under way. Dropping it says that its answer is not asked for any more.
-pub(super) struct UnderWay {
+/// A command in flight. Dropping it marks its result as no longer needed.
+pub(super) struct PendingCommand {
     session: Session,
-    /// What is sent, the same for each attempt that may have been applied.
+    /// Identical for all attempts that may have been applied.
     pub(super) command: Command,
-    patience_ms: u64,
+    validity_ms: u64,
 }
 
-impl UnderWay {
-    /// Gives the command a deadline by the log time at which its partition refused it. Only if no attempt can have been
-    /// applied: a partition recognizes a retry as long as the first deadline says.
-    pub(super) fn date(&mut self, partition: Option<PartitionId>, log_time_ms: u64) {
-        self.command.not_after_ms = log_time_ms.saturating_add(self.patience_ms);
+impl PendingCommand {
+    /// Recomputes the deadline from the log time in a rejection. Valid only if no attempt can have been applied,
+    /// because a partition deduplicates retries only until the original deadline.
+    pub(super) fn reset_deadline(&mut self, partition: Option<PartitionId>, log_time_ms: u64) {
+        self.command.not_after_ms = log_time_ms.saturating_add(self.validity_ms);
         let inner = &self.session.0;
         if let Some(partition) = partition {
-            inner.told.lock().insert(partition, (log_time_ms, inner.seam.clock.monotonic()));
+            inner.reported.lock().insert(partition, (log_time_ms, inner.env.clock.monotonic()));
         }
     }
 }
@@ -93,23 +93,23 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Session {
-    pub(super) fn new(seam: Seam) -> Session {
-        let commands = Mutex::new(Commands::new(&seam));
-        Session(Arc::new(Inner { seam, commands, told: Mutex::default() }))
+    pub(super) fn new(env: Environment) -> Session {
+        let commands = Mutex::new(Commands::new(&env));
+        Session(Arc::new(Inner { env, commands, reported: Mutex::default() }))
     }
 
-    /// Begins a command to that partition, if it is known which one that is.
+    /// Assigns a sequence number and a deadline to a mutation.
     pub(super) fn begin(
         &self,
         time: &ClusterTime,
         partition: Option<PartitionId>,
         mutation: Mutation,
         timeout: Duration,
-    ) -> UnderWay {
+    ) -> PendingCommand {
         let (session, sequence, lowest_unanswered) = {
             let mut commands = self.0.commands.lock();
             if commands.last + 1 >= commands.lowest() + WINDOW {
-                *commands = Commands::new(&self.0.seam);
+                *commands = Commands::new(&self.0.env);
             }
             let lowest = commands.lowest();
             commands.last += 1;
@@ -117,23 +117,23 @@ impl Session {
             commands.unanswered.insert(sequence);
             (commands.session, sequence, lowest)
         };
-        let patience_ms = millis(timeout.min(LONGEST) + GRACE);
+        let validity_ms = millis(timeout.min(MAX_TIMEOUT) + GRACE);
         let command = Command {
             session,
             sequence,
             lowest_unanswered,
-            not_after_ms: self.0.now_ms(time, partition).saturating_add(patience_ms),
+            not_after_ms: self.0.now_ms(time, partition).saturating_add(validity_ms),
             owner: Owner::NONE,
             mutation,
         };
-        UnderWay { session: self.clone(), command, patience_ms }
+        PendingCommand { session: self.clone(), command, validity_ms }
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for PendingCommand {
     fn drop(&mut self) {
         let mut commands = self.session.0.commands.lock();
-        // Nobody is told any more how far a session came that has had its day.
+        // A replaced session no longer reports its progress.
         if commands.session == self.command.session {
             commands.unanswered.remove(&self.command.sequence);
         }
@@ -148,44 +148,38 @@ mod tests {
 
     use super::*;
     use crate::rpc::message::Routes;
+    use crate::types::Entropy;
     use crate::types::clock::manual::Manual;
-    use crate::types::{Clock, Entropy};
+
+    const DELETE: Mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
 
     #[derive(Debug, Default)]
-    struct Fixed(AtomicU64);
+    struct Sequential(AtomicU64);
 
-    impl Clock for Fixed {
-        fn monotonic(&self) -> Duration {
-            Duration::ZERO
-        }
-
-        fn wall_ms(&self) -> u64 {
-            1_000
-        }
-    }
-
-    impl Entropy for Fixed {
+    impl Entropy for Sequential {
         fn next_u64(&self) -> u64 {
             self.0.fetch_add(1, Ordering::Relaxed) + 7
         }
     }
 
     fn session() -> Session {
-        let fixed = Arc::new(Fixed::default());
-        Session::new(Seam { clock: fixed.clone(), entropy: fixed })
+        session_with(Manual::at(1_000))
     }
 
-    fn unknown() -> ClusterTime {
-        ClusterTime::new(Arc::new(Fixed::default()))
+    fn session_with(clock: Arc<Manual>) -> Session {
+        Session::new(Environment { clock, entropy: Arc::new(Sequential::default()) })
     }
 
-    fn begin(session: &Session) -> UnderWay {
-        let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
-        session.begin(&unknown(), Some(PartitionId(1)), mutation, Duration::from_secs(5))
+    fn local_time() -> ClusterTime {
+        ClusterTime::new(Manual::at(1_000))
+    }
+
+    fn begin(session: &Session) -> PendingCommand {
+        session.begin(&local_time(), Some(PartitionId(1)), DELETE, Duration::from_secs(5))
     }
 
     #[test]
-    fn commands_are_numbered_and_the_lowest_open_one_is_told() {
+    fn commands_carry_their_sequence_and_the_lowest_unanswered() {
         let session = session();
         let begin = || begin(&session);
         let (first, second) = (begin(), begin());
@@ -194,32 +188,29 @@ mod tests {
         drop(first);
         assert_eq!(begin().command.lowest_unanswered, 2);
         assert_eq!(second.command.not_after_ms, 1_000 + 5_000 + 300_000);
-        let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
-        let endless = session.begin(&unknown(), None, mutation, Duration::MAX);
+        let endless = session.begin(&local_time(), None, DELETE, Duration::MAX);
         assert_eq!(endless.command.not_after_ms, 1_000 + 24 * 3_600_000 + 300_000);
     }
 
     #[test]
-    fn a_partition_with_another_calendar_is_gone_by_from_then_on() {
+    fn a_reported_log_time_applies_to_later_commands_of_its_partition() {
         let session = session();
         let mut first = begin(&session);
-        first.date(Some(PartitionId(1)), 9_000_000);
+        first.reset_deadline(Some(PartitionId(1)), 9_000_000);
         assert_eq!(first.command.not_after_ms, 9_000_000 + 5_000 + 300_000);
         assert_eq!(begin(&session).command.not_after_ms, first.command.not_after_ms);
-        let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
         let other =
-            session.begin(&unknown(), Some(PartitionId(2)), mutation, Duration::from_secs(5));
+            session.begin(&local_time(), Some(PartitionId(2)), DELETE, Duration::from_secs(5));
         assert_eq!(other.command.not_after_ms, 1_000 + 5_000 + 300_000);
     }
 
     #[test]
     fn a_later_reading_replaces_a_refusal_unless_it_is_lower() {
         let clock = Manual::at(1_000);
-        let session =
-            Session::new(Seam { clock: clock.clone(), entropy: Arc::new(Fixed::default()) });
+        let session = session_with(clock.clone());
         let (time, partition) = (ClusterTime::new(clock.clone()), Some(PartitionId(1)));
-        begin(&session).date(partition, 9_000_000);
-        clock.pass(1_000);
+        begin(&session).reset_deadline(partition, 9_000_000);
+        clock.advance(1_000);
         for (time_ms, expected) in [(2_000, 9_000_900), (20_000_000, 20_000_000)] {
             time.learn_from_routes(&Routes { time_ms, ..Routes::default() }, Duration::ZERO);
             assert_eq!(session.0.now_ms(&time, partition), expected);
@@ -231,11 +222,11 @@ mod tests {
     }
 
     #[test]
-    fn a_session_makes_way_for_another_before_its_answers_are_too_many() {
+    fn a_session_is_replaced_before_its_result_cache_overflows() {
         let session = session();
         let waiting = begin(&session);
         let id = waiting.command.session;
-        // All others are answered at once, and remembered as long as the first one is not.
+        // The others complete at once, but their results stay cached while the first is pending.
         let last = std::iter::repeat_with(|| answered(&session))
             .take_while(|command| command.session == id)
             .last()
@@ -244,13 +235,13 @@ mod tests {
         let other = answered(&session);
         assert_ne!(other.session, id);
         let lower = begin(&session);
-        // The end of the first one is no business of the session that goes on.
+        // Completing the first command does not affect the new session.
         drop(waiting);
         let next = answered(&session);
         assert_eq!(next.session, other.session);
         assert_eq!(next.lowest_unanswered, lower.command.sequence);
         drop(lower);
-        // Nothing waits: it goes on for ever.
+        // Without pending commands, the session is never replaced.
         assert!((0..3 * WINDOW).all(|_| answered(&session).session == other.session));
     }
 }

@@ -9,10 +9,10 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// The bytes that are read or written between two yields, and what a pair counts beyond its length.
+/// The bytes read or written between two yields, and the fixed cost added for each pair.
 const INTERVAL_BYTES: usize = 4096;
 const PAIR_BYTES: usize = 64;
-/// Yields may take one part in this many of the elapsed time.
+/// Yields may take at most `1 / SHARE` of the elapsed time.
 const SHARE: u32 = 4;
 /// How far the yields may be ahead of their share, in elapsed time.
 const BURST: Duration = Duration::from_millis(10);
@@ -28,7 +28,7 @@ pub(crate) struct Background {
     /// The bytes since the last chance to yield.
     bytes: usize,
     /// When the yields so far will be within their share.
-    repaid: Option<Instant>,
+    within_budget_at: Option<Instant>,
 }
 
 impl Background {
@@ -46,11 +46,13 @@ impl Background {
             return;
         }
         self.bytes = 0;
-        let begun = now();
-        let repaid = self.repaid.map_or(begun, |repaid| repaid.max(begun));
-        if repaid <= begun + BURST {
+        let started = now();
+        let within_budget_at =
+            self.within_budget_at.map_or(started, |within_budget_at| within_budget_at.max(started));
+        if within_budget_at <= started + BURST {
             pause();
-            self.repaid = Some(repaid + now().saturating_duration_since(begun) * SHARE);
+            self.within_budget_at =
+                Some(within_budget_at + now().saturating_duration_since(started) * SHARE);
         }
     }
 }
@@ -134,7 +136,7 @@ mod tests {
     #[cfg(feature = "rocksdb")]
     #[test]
     fn scans_and_file_writes_report_their_progress() {
-        use crate::engine::{Engine, Family, Measure, RocksEngine, RocksOptions};
+        use crate::engine::{Engine, Family, PageLimits, RocksEngine, RocksOptions};
 
         let dir = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(dir.path(), RocksOptions::default()).unwrap();
@@ -144,7 +146,7 @@ mod tests {
 
         engine.ingest(&file.finish().unwrap().unwrap()).unwrap();
         let view = engine.view().unwrap();
-        work.run(|| view.page(Family::Data, vec![0]..vec![255], false, Measure::of(9, 99)))
+        work.run(|| view.page(Family::Data, vec![0]..vec![255], false, PageLimits::of(9, 99)))
             .unwrap();
         assert_eq!(work.bytes, 2 * (PAIR_BYTES + 8));
     }

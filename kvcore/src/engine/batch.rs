@@ -9,29 +9,28 @@ use super::Family;
 pub enum Operation<'a> {
     /// Sets the value of a key.
     Put {
-        /// The family that the key lies in.
+        /// The key's family.
         family: Family,
         /// The key.
         key: &'a [u8],
         /// The value; may be empty.
         value: &'a [u8],
     },
-    /// Removes a key, if it is there.
+    /// Removes a key if it exists.
     Delete {
-        /// The family that the key lies in.
+        /// The key's family.
         family: Family,
         /// The key.
         key: &'a [u8],
     },
-    /// Removes every key from `start` up to but without `end`. Meant for whole groups: a file-based
-    /// engine remembers each removed range until it has been compacted away, and many of them slow
-    /// down every read nearby. Remove a few keys one by one.
+    /// Removes every key in `start..end`. Meant for whole groups: range tombstones slow down nearby reads until
+    /// they are compacted away. Delete small numbers of keys individually.
     DeleteRange {
-        /// The family that the keys lie in.
+        /// The family of the keys.
         family: Family,
         /// The first key.
         start: &'a [u8],
-        /// The first key behind them. Above `start`.
+        /// The exclusive end; greater than `start`.
         end: &'a [u8],
     },
 }
@@ -43,7 +42,7 @@ enum Kind {
     DeleteRange,
 }
 
-/// An operation, whose one or two strings of bytes lie behind each other in the batch.
+/// An operation, as offsets of its one or two adjacent byte strings in the buffer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Step {
     kind: Kind,
@@ -53,8 +52,7 @@ struct Step {
     end: usize,
 }
 
-/// Operations to be applied in this order, whole or not at all. What they speak of is copied into the batch, which keeps
-/// all of it in one piece.
+/// Operations that are applied atomically and in order. Keys and values are copied into one buffer.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Batch {
     bytes: Vec<u8>,
@@ -62,12 +60,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A batch of nothing.
+    /// An empty batch.
     pub fn new() -> Batch {
         Batch::default()
     }
 
-    /// The same with room for so many bytes of keys and values.
+    /// An empty batch with capacity for `bytes` of keys and values.
     pub fn with_capacity(bytes: usize) -> Batch {
         Batch { bytes: Vec::with_capacity(bytes), steps: Vec::new() }
     }
@@ -77,25 +75,24 @@ impl Batch {
         self.push(Kind::Put, family, &[key.as_ref()], &[value.as_ref()]);
     }
 
-    /// The same for a key and a value that are in pieces.
+    /// As [`put`](Batch::put), concatenating the key and the value from slices.
     pub fn put_pieces(&mut self, family: Family, key: &[&[u8]], value: &[&[u8]]) {
         self.push(Kind::Put, family, key, value);
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key if it exists.
     pub fn delete(&mut self, family: Family, key: impl AsRef<[u8]>) {
         self.push(Kind::Delete, family, &[key.as_ref()], &[]);
     }
 
-    /// Removes every key with `range.start <= key < range.end`: see [`Operation::DeleteRange`] for
-    /// when not to. A range that is empty or runs backwards holds no keys, and adds no operation.
+    /// Removes every key in `range`; see [`Operation::DeleteRange`] for the cost. Ignores an empty or inverted range.
     pub fn delete_range(&mut self, family: Family, range: Range<Vec<u8>>) {
         if range.start < range.end {
             self.push(Kind::DeleteRange, family, &[&range.start], &[&range.end]);
         }
     }
 
-    /// Adds an operation as it stands.
+    /// Appends an operation unchanged.
     pub fn add(&mut self, operation: Operation<'_>) {
         match operation {
             Operation::Put { family, key, value } => self.put(family, key, value),
@@ -119,7 +116,7 @@ impl Batch {
         self.operations_from(0)
     }
 
-    /// The same without the first so many.
+    /// The operations from index `nth` on.
     pub fn operations_from(&self, nth: usize) -> impl Iterator<Item = Operation<'_>> {
         self.steps.get(nth..).unwrap_or_default().iter().map(|step| {
             let Step { kind, family, start, middle, end } = *step;
@@ -133,7 +130,7 @@ impl Batch {
         })
     }
 
-    /// How many operations there are.
+    /// The number of operations.
     pub fn len(&self) -> usize {
         self.steps.len()
     }
@@ -159,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_counts_what_it_carries() {
+    fn a_batch_counts_operations_and_bytes() {
         let mut batch = Batch::new();
         assert!(batch.is_empty());
         batch.put(Family::Data, "key", "value");

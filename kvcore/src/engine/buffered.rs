@@ -20,21 +20,23 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::memtable::{Frozen, Memtable};
-use super::overlay::Covered;
+use super::overlay::OverlayView;
 use super::read_cache::ReadCache;
-use super::{Batch, Engine, Family, Part, Ranges, Run, RunWriter, Runs, View, patiently};
+use super::{
+    Batch, Engine, Family, FamilyRange, Ranges, Run, RunWriter, Runs, View, retry_while_overloaded,
+};
 use crate::types::{Error, Kind, Result};
 
-/// When so many full tables wait, nothing more is written.
-const WAITING: usize = 2;
+/// Writes are rejected when this many full tables are pending.
+const MAX_PENDING_TABLES: usize = 2;
 /// Waiting tables are merged while they are below this fraction of a full one.
-const MERGED: usize = 64;
-/// How long the thread waits before it tries again what the engine below has refused.
-const PAUSE: Duration = Duration::from_millis(20);
-/// How long who wants everything handed down waits for the disk to catch up.
-const CATCHING_UP: Duration = Duration::from_secs(60);
+const MERGE_DIVISOR: usize = 64;
+/// The delay before retrying a rejected flush.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// How long a flush of all tables waits for the disk.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An engine with memory for what was written lately.
+/// An engine with an in-memory write buffer.
 pub struct BufferedEngine<E: Engine> {
     shared: Arc<Shared<E>>,
     thread: Option<JoinHandle<()>>,
@@ -42,11 +44,11 @@ pub struct BufferedEngine<E: Engine> {
 
 struct Shared<E> {
     engine: E,
-    /// At how many bytes a table is full.
+    /// The size at which a table is full.
     table_bytes: usize,
     tables: RwLock<Tables>,
-    /// Held by whoever hands tables down: one after the other.
-    handing: Mutex<()>,
+    /// Serializes flushes.
+    flush_lock: Mutex<()>,
     stop: AtomicBool,
 }
 
@@ -54,17 +56,17 @@ struct Shared<E> {
 struct Tables {
     /// Takes all writes.
     newest: Memtable,
-    /// Holds the table that takes writes next.
+    /// Caches point reads in the memory of the next memtable.
     cache: ReadCache,
-    /// Those that are to be handed down, the oldest first.
+    /// Tables waiting to be flushed, oldest first.
     full: Vec<Arc<Frozen>>,
-    /// Why that was refused the last time.
-    refused: Option<Error>,
+    /// The error of the last flush, if it failed.
+    write_error: Option<Error>,
 }
 
 impl Tables {
-    /// Has the next table take the place of the newest.
-    fn turn(&mut self) {
+    /// Freezes the newest table and starts another.
+    fn rotate(&mut self) {
         if !self.newest.is_empty() {
             let next = self.cache.take_table();
             let full = std::mem::replace(&mut self.newest, next).freeze();
@@ -72,35 +74,35 @@ impl Tables {
         }
     }
 
-    /// Merges small waiting tables of similar size into the newest, so that their number does not grow with that of views.
+    /// Merges small pending tables of similar size into the newest, so that frequent views do not multiply tables.
     /// The oldest is left alone, because it may be being flushed.
     fn merge_small(&mut self, table_bytes: usize) {
         while let [_, .., last] = self.full.as_slice()
-            && last.weight() <= (2 * self.newest.weight()).min(table_bytes / MERGED)
+            && last.size() <= (2 * self.newest.size()).min(table_bytes / MERGE_DIVISOR)
         {
             self.newest.add_older(last);
             self.full.pop();
         }
     }
 
-    /// Why nothing more can be written, if so.
-    fn refused(&self, table_bytes: usize) -> Option<Error> {
-        let bytes: usize = self.full.iter().map(|full| full.weight()).sum();
-        let overfull = bytes >= WAITING * table_bytes;
-        match &self.refused {
-            Some(error) if overfull || error.kind() != Kind::Overloaded => Some(error.again()),
-            None if overfull => Some(behind()),
+    /// The error for a write, if writes are being rejected.
+    fn write_error(&self, table_bytes: usize) -> Option<Error> {
+        let bytes: usize = self.full.iter().map(|full| full.size()).sum();
+        let overfull = bytes >= MAX_PENDING_TABLES * table_bytes;
+        match &self.write_error {
+            Some(error) if overfull || error.kind() != Kind::Overloaded => Some(error.duplicate()),
+            None if overfull => Some(overloaded()),
             _ => None,
         }
     }
 }
 
-fn behind() -> Error {
+fn overloaded() -> Error {
     Error::new(Kind::Overloaded, "the storage engine is behind on earlier writes; retry later")
 }
 
 impl<E: Engine> BufferedEngine<E> {
-    /// Gathers writes before an engine, in tables of that many bytes. There are four of them at worst.
+    /// Buffers writes to `engine` in at most four tables of `table_bytes` each.
     ///
     /// # Errors
     /// `Internal` when no thread can be started.
@@ -109,7 +111,7 @@ impl<E: Engine> BufferedEngine<E> {
             engine,
             table_bytes,
             tables: RwLock::default(),
-            handing: Mutex::default(),
+            flush_lock: Mutex::default(),
             stop: AtomicBool::new(false),
         });
         let thread = {
@@ -122,15 +124,13 @@ impl<E: Engine> BufferedEngine<E> {
         Ok(BufferedEngine { shared, thread: Some(thread) })
     }
 
-    /// Has the thread look for tables to hand down.
-    fn call(&self) {
+    fn wake_flusher(&self) {
         if let Some(thread) = &self.thread {
             thread.thread().unpark();
         }
     }
 
-    /// Reads a key from the memtables, the read cache or, with `below`, the underlying engine. `None` if `below` returns
-    /// that.
+    /// Reads a key from the memtables, the read cache or, with `below`, the underlying engine. `None` if `below` misses.
     fn read(
         &self,
         family: Family,
@@ -148,9 +148,9 @@ impl<E: Engine> BufferedEngine<E> {
         };
         let found = below(&self.shared.engine)?;
         if let Some(value) = found.as_ref().map(Option::as_deref)
-            && ReadCache::takes(family, key, value)
+            && ReadCache::is_cacheable(family, key, value)
             && let Some(mut tables) = self.shared.tables.try_write()
-            // While tables wait, the cache must not grow: each turn would add its memory to theirs.
+            // While tables wait, the cache must not grow: each rotation would add its memory to theirs.
             && tables.full.is_empty()
         {
             tables.cache.insert(ticket, key, value, self.shared.table_bytes);
@@ -160,35 +160,35 @@ impl<E: Engine> BufferedEngine<E> {
 }
 
 impl<E: Engine> Shared<E> {
-    /// Hands down tables whenever there are any, until it is to stop.
+    /// The flush thread's main loop.
     fn run(&self) {
         while !self.stop.load(Ordering::Acquire) {
-            let handed = {
-                let _alone = self.handing.lock();
-                self.hand_down(Duration::ZERO)
+            let flushed = {
+                let _guard = self.flush_lock.lock();
+                self.flush_full_tables(Duration::ZERO)
             };
-            match handed {
+            match flushed {
                 Ok(()) => thread::park(),
-                Err(_) => thread::park_timeout(PAUSE),
+                Err(_) => thread::park_timeout(RETRY_DELAY),
             }
         }
     }
 
-    /// Hands down the tables that are full. For who holds the right to.
-    fn hand_down(&self, patience: Duration) -> Result<()> {
+    /// Flushes the full tables. The caller must hold `flush_lock`.
+    fn flush_full_tables(&self, timeout: Duration) -> Result<()> {
         loop {
             let Some(oldest) = self.tables.read().full.first().cloned() else { return Ok(()) };
-            let write = || self.engine.write_all(&mut oldest.operations(), oldest.weight());
-            let written = patiently(patience, write);
+            let write = || self.engine.write_all(&mut oldest.operations(), oldest.size());
+            let written = retry_while_overloaded(timeout, write);
             let mut tables = self.tables.write();
             tables.cache.invalidate();
-            tables.refused = written.as_ref().err().map(Error::again);
+            tables.write_error = written.as_ref().err().map(Error::duplicate);
             written?;
             tables.full.retain(|table| !Arc::ptr_eq(table, &oldest));
             drop(tables);
-            // Some view may still have it.
+            // A view may still hold the table.
             if let Some(table) = Arc::into_inner(oldest) {
-                let emptied = table.emptied();
+                let emptied = table.recycle();
                 let previous = self.tables.write().cache.replace_table(emptied);
                 // Freed outside the lock.
                 drop(previous);
@@ -196,25 +196,25 @@ impl<E: Engine> Shared<E> {
         }
     }
 
-    /// Hands down all that was written before the call.
-    fn hand_down_all(&self, patience: Duration) -> Result<()> {
-        // Who has it may be waiting for the disk.
-        let _alone = self.handing.try_lock_for(patience).ok_or_else(behind)?;
-        self.tables.write().turn();
-        self.hand_down(patience)
+    /// Flushes all earlier writes to the underlying engine.
+    fn flush_all_tables(&self, timeout: Duration) -> Result<()> {
+        // The lock holder may be waiting for the disk.
+        let _guard = self.flush_lock.try_lock_for(timeout).ok_or_else(overloaded)?;
+        self.tables.write().rotate();
+        self.flush_full_tables(timeout)
     }
 
-    /// Has the engine below begin anew, and forgets what it was not given before.
-    fn renew(&self, renew: impl FnOnce(&E) -> Result<()>) -> Result<()> {
-        let _alone = self.handing.lock();
-        self.change_below(renew)?;
+    /// Resets the underlying engine and discards the buffered writes.
+    fn reset(&self, reset: impl FnOnce(&E) -> Result<()>) -> Result<()> {
+        let _guard = self.flush_lock.lock();
+        self.bypass_buffer(reset)?;
         let mut tables = self.tables.write();
-        (tables.newest, tables.full, tables.refused) = Default::default();
+        (tables.newest, tables.full, tables.write_error) = Default::default();
         Ok(())
     }
 
     /// Makes a change to the underlying engine that does not pass through the memtables.
-    fn change_below(&self, change: impl FnOnce(&E) -> Result<()>) -> Result<()> {
+    fn bypass_buffer(&self, change: impl FnOnce(&E) -> Result<()>) -> Result<()> {
         self.tables.write().cache.suspend();
         let changed = change(&self.engine);
         self.tables.write().cache.resume();
@@ -223,10 +223,10 @@ impl<E: Engine> Shared<E> {
 }
 
 impl<E: Engine> Drop for BufferedEngine<E> {
-    /// What was not flushed is lost, as in a crash.
+    /// Unflushed writes are lost, as in a crash.
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::Release);
-        self.call();
+        self.wake_flusher();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the write buffer flush thread panicked");
         }
@@ -256,59 +256,60 @@ impl<E: Engine> Engine for BufferedEngine<E> {
 
     fn write(&self, batch: &Batch) -> Result<()> {
         if batch.has_ranges() {
-            // Nobody else writes into a range that is being deleted, so nothing comes in between.
-            self.shared.hand_down_all(Duration::ZERO)?;
-            return self.shared.change_below(|engine| engine.write(batch));
+            // A range being deleted has no other writers, so these two steps cannot race with one.
+            self.shared.flush_all_tables(Duration::ZERO)?;
+            return self.shared.bypass_buffer(|engine| engine.write(batch));
         }
         let mut tables = self.shared.tables.write();
-        let refused = tables.refused(self.shared.table_bytes);
-        if refused.is_none() {
+        let write_error = tables.write_error(self.shared.table_bytes);
+        if write_error.is_none() {
             tables.newest.apply(batch);
         }
-        let full = tables.newest.weight() >= self.shared.table_bytes;
+        let full = tables.newest.size() >= self.shared.table_bytes;
         if full {
-            tables.turn();
+            tables.rotate();
         }
         drop(tables);
-        if full || refused.is_some() {
-            self.call();
+        if full || write_error.is_some() {
+            self.wake_flusher();
         }
-        refused.map_or(Ok(()), Err)
+        write_error.map_or(Ok(()), Err)
     }
 
     fn failure(&self) -> Option<Error> {
         self.shared.engine.failure()
     }
 
+    /// Checks that the underlying engine's directory was not removed, moved or replaced.
     fn check_in_place(&self) -> Result<()> {
         self.shared.engine.check_in_place()
     }
 
     fn reopen(&self) -> Result<()> {
-        self.shared.renew(Engine::reopen)
+        self.shared.reset(Engine::reopen)
     }
 
     fn salvage(
         &self,
         groups: &[Ranges],
-        damaged: &mut dyn FnMut(usize, Error) -> Result<()>,
+        on_corrupt: &mut dyn FnMut(usize, Error) -> Result<()>,
     ) -> Result<()> {
-        self.shared.renew(|engine| engine.salvage(groups, damaged))
+        self.shared.reset(|engine| engine.salvage(groups, on_corrupt))
     }
 
     fn view(&self) -> Result<Arc<dyn View>> {
         let mut tables = self.shared.tables.write();
         let below = self.shared.engine.view()?;
         tables.merge_small(self.shared.table_bytes);
-        tables.turn();
+        tables.rotate();
         let waiting: Vec<_> = tables.full.iter().rev().cloned().collect();
         drop(tables);
         if waiting.is_empty() {
             return Ok(below);
         }
         // A flush leaves later views fewer tables to merge.
-        self.call();
-        Ok(Arc::new(Covered { tables: waiting, below }))
+        self.wake_flusher();
+        Ok(Arc::new(OverlayView { tables: waiting, below }))
     }
 
     fn stored_view(&self) -> Result<Arc<dyn View>> {
@@ -316,27 +317,26 @@ impl<E: Engine> Engine for BufferedEngine<E> {
     }
 
     fn flush(&self) -> Result<()> {
-        self.shared.hand_down_all(CATCHING_UP)?;
+        self.shared.flush_all_tables(FLUSH_TIMEOUT)?;
         self.shared.engine.flush()
     }
 
     fn unflushed_bytes(&self) -> u64 {
         let tables = self.shared.tables.read();
-        let bytes =
-            tables.newest.weight() + tables.full.iter().map(|it| it.weight()).sum::<usize>();
+        let bytes = tables.newest.size() + tables.full.iter().map(|it| it.size()).sum::<usize>();
         drop(tables);
         bytes as u64 + self.shared.engine.unflushed_bytes()
     }
 
-    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
+    fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
         // Reclaiming may be what lets the engine accept the tables.
-        let written = self.shared.hand_down_all(Duration::ZERO);
-        self.shared.engine.reclaim(wanted).and(written)
+        let written = self.shared.flush_all_tables(Duration::ZERO);
+        self.shared.engine.reclaim(keep_going).and(written)
     }
 
-    fn compact(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
-        self.shared.hand_down_all(CATCHING_UP)?;
-        self.shared.engine.compact(wanted)
+    fn compact(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
+        self.shared.flush_all_tables(FLUSH_TIMEOUT)?;
+        self.shared.engine.compact(keep_going)
     }
 
     fn wants_flush(&self) -> bool {
@@ -349,14 +349,14 @@ impl<E: Engine> Engine for BufferedEngine<E> {
 
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
-        // Nobody else writes into the ranges, so nothing that hides what is imported can come.
-        self.shared.hand_down_all(CATCHING_UP)?;
-        self.shared.change_below(|engine| engine.import_after(ranges, runs, last, sound))
+        // The ranges have no other writers, so no buffered write can shadow the import.
+        self.shared.flush_all_tables(FLUSH_TIMEOUT)?;
+        self.shared.bypass_buffer(|engine| engine.import_after(ranges, runs, last, on_validated))
     }
 
     fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
@@ -364,11 +364,11 @@ impl<E: Engine> Engine for BufferedEngine<E> {
     }
 
     fn ingest(&self, run: &Run) -> Result<()> {
-        self.shared.hand_down_all(CATCHING_UP)?;
-        self.shared.change_below(|engine| engine.ingest(run))
+        self.shared.flush_all_tables(FLUSH_TIMEOUT)?;
+        self.shared.bypass_buffer(|engine| engine.ingest(run))
     }
 
-    /// Counts what the engine below has.
+    /// Excludes buffered writes.
     fn approximate_bytes(&self, family: Family, range: Range<Vec<u8>>) -> Result<u64> {
         self.shared.engine.approximate_bytes(family, range)
     }

@@ -2,8 +2,8 @@ use std::sync::atomic::AtomicU32;
 use std::time::Instant;
 
 use super::*;
-use crate::engine::testing::conformance::{self, PATIENCE};
-use crate::engine::{Guarded, Item, Measure, MemoryEngine};
+use crate::engine::testing::{TIMEOUT, conformance, put};
+use crate::engine::{FaultyEngine, Item, MemoryEngine, Page, PageLimits};
 
 fn memory(table_bytes: usize) -> BufferedEngine<MemoryEngine> {
     BufferedEngine::new(MemoryEngine::new(usize::MAX), table_bytes).unwrap()
@@ -13,107 +13,96 @@ fn memory(table_bytes: usize) -> BufferedEngine<MemoryEngine> {
 fn without_flush_thread() -> BufferedEngine<MemoryEngine> {
     let mut engine = memory(1000);
     engine.shared.stop.store(true, Ordering::Release);
-    engine.call();
+    engine.wake_flusher();
     engine.thread.take().unwrap().join().unwrap();
     engine
 }
 
-fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Batch {
-    let mut batch = Batch::new();
-    batch.put(Family::Data, key, value);
-    batch
+/// An engine whose flushes fail with this error while the returned flag is set.
+fn faulty(kind: Kind, message: &'static str) -> (Arc<AtomicBool>, BufferedEngine<FaultyEngine>) {
+    let failing = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&failing);
+    let hook = move || match flag.load(Ordering::Acquire) {
+        true => Err(Error::new(kind, message)),
+        false => Ok(()),
+    };
+    (failing, BufferedEngine::new(FaultyEngine::new(hook), 1000).unwrap())
 }
 
 fn wait(what: &str, done: impl Fn() -> bool) {
     let since = Instant::now();
     while !done() {
-        assert!(since.elapsed() < PATIENCE, "still not: {what}");
+        assert!(since.elapsed() < TIMEOUT, "timed out waiting until {what}");
         thread::yield_now();
     }
 }
 
 #[test]
-fn it_is_an_engine_whose_tables_never_get_full() {
+fn conformance_with_tables_that_never_fill() {
     conformance::suite(|| Arc::new(memory(usize::MAX / 4)));
 }
 
-/// Each write fills a table, so what is read lies above, below, or on its way.
+/// Each write fills a table, so reads race with flushes.
 #[test]
-fn it_is_an_engine_whose_tables_are_always_full() {
+fn conformance_with_tables_that_are_always_full() {
     conformance::suite(|| Arc::new(memory(1)));
 }
 
 #[test]
-fn a_full_table_is_handed_down_in_one_piece() {
+fn a_full_table_is_flushed_as_one_batch() {
     let engine = memory(1000);
     engine.write(&put("a", [1; 100])).unwrap();
     engine.write(&put("a", [2; 100])).unwrap();
-    assert_eq!(engine.get_persisted(Family::Data, b"a").unwrap(), None, "it waits for company");
+    assert_eq!(engine.get_persisted(Family::Data, b"a").unwrap(), None, "still buffered");
     engine.write(&put("b", [3; 1000])).unwrap();
     let below = |key| engine.get_persisted(Family::Data, key).unwrap();
-    wait("the table is below", || below(b"b").is_some());
+    wait("the table is flushed", || below(b"b").is_some());
     assert_eq!(below(b"a").unwrap(), [2; 100].as_slice());
-    wait("it is given up", || engine.shared.tables.read().full.is_empty());
+    wait("the table is dropped", || engine.shared.tables.read().full.is_empty());
 }
 
-/// As long as the engine below is behind, as much is taken as there is memory for; all of it can be read, and arrives.
+/// Writes are accepted up to the memory limit, stay readable, and are flushed later.
 #[test]
-fn what_cannot_be_handed_down_stays() {
-    let behind = Arc::new(AtomicBool::new(true));
-    let guard = {
-        let behind = Arc::clone(&behind);
-        move || match behind.load(Ordering::Acquire) {
-            true => Err(Error::new(Kind::Overloaded, "behind")),
-            false => Ok(()),
-        }
-    };
-    let engine = BufferedEngine::new(Guarded::by(guard), 1000).unwrap();
-    let mut taken = 0_u32;
+fn writes_stay_buffered_while_the_engine_stalls() {
+    let (stalled, engine) = faulty(Kind::Overloaded, "behind");
+    stalled.store(true, Ordering::Release);
+    let mut accepted = 0_u32;
     let refused = loop {
-        match engine.write(&put(taken.to_be_bytes(), [7; 100])) {
-            Ok(()) => taken += 1,
+        match engine.write(&put(accepted.to_be_bytes(), [7; 100])) {
+            Ok(()) => accepted += 1,
             Err(error) => break error,
         }
-        assert!(taken < 1000, "nothing is ever refused");
+        assert!(accepted < 1000, "nothing is ever refused");
     };
     assert_eq!(refused.kind(), Kind::Overloaded, "{refused}");
-    assert!(taken > 2 * 1000 / 200, "only {taken}");
+    assert!(accepted > 2 * 1000 / 200, "only {accepted}");
     let numbers = || {
         let all = vec![]..vec![0xFF; 5];
         let found =
-            engine.view().unwrap().page(Family::Data, all, false, Measure::of(9999, 1 << 20));
+            engine.view().unwrap().page(Family::Data, all, false, PageLimits::of(9999, 1 << 20));
         let number = |item: Item| u32::from_be_bytes(item.key.as_ref().try_into().unwrap());
         found.unwrap().items.into_iter().map(number).collect::<Vec<_>>()
     };
-    assert_eq!(numbers(), (0..taken).collect::<Vec<_>>());
+    assert_eq!(numbers(), (0..accepted).collect::<Vec<_>>());
     assert_eq!(engine.get_persisted(Family::Data, &[0; 4]).unwrap(), None);
-    behind.store(false, Ordering::Release);
-    engine.write_waiting(&put(taken.to_be_bytes(), []), PATIENCE).unwrap();
+    stalled.store(false, Ordering::Release);
+    engine.write_waiting(&put(accepted.to_be_bytes(), []), TIMEOUT).unwrap();
     engine.flush().unwrap();
-    assert_eq!(numbers(), (0..=taken).collect::<Vec<_>>());
-    assert!(engine.get_persisted(Family::Data, &taken.to_be_bytes()).unwrap().is_some());
+    assert_eq!(numbers(), (0..=accepted).collect::<Vec<_>>());
+    assert!(engine.get_persisted(Family::Data, &accepted.to_be_bytes()).unwrap().is_some());
 }
 
-/// What a failed engine was not given is gone with what it had not flushed.
 #[test]
-fn an_engine_that_is_opened_anew_has_nothing_in_memory() {
-    let fails = Arc::new(AtomicU32::new(0));
-    let guard = {
-        let fails = Arc::clone(&fails);
-        move || match fails.load(Ordering::Acquire) {
-            0 => Ok(()),
-            _ => Err(Error::new(Kind::Internal, "the disk is gone")),
-        }
-    };
-    let engine = BufferedEngine::new(Guarded::by(guard), 1000).unwrap();
-    engine.write(&put("before", "it is handed down")).unwrap();
+fn reopening_discards_buffered_writes() {
+    let (failing, engine) = faulty(Kind::Internal, "the disk is gone");
+    engine.write(&put("before", "flushed")).unwrap();
     engine.flush().unwrap();
-    fails.store(1, Ordering::Release);
-    engine.write(&put("after", "it is not")).unwrap();
+    failing.store(true, Ordering::Release);
+    engine.write(&put("after", "not flushed")).unwrap();
     assert_eq!(engine.flush().unwrap_err().kind(), Kind::Internal);
     assert_eq!(engine.write(&put("later", "")).unwrap_err().kind(), Kind::Internal);
     assert!(engine.failure().is_some());
-    fails.store(0, Ordering::Release);
+    failing.store(false, Ordering::Release);
     engine.reopen().unwrap();
     assert_eq!(engine.get(Family::Data, b"after").unwrap(), None);
     assert!(engine.get(Family::Data, b"before").unwrap().is_some());
@@ -121,7 +110,7 @@ fn an_engine_that_is_opened_anew_has_nothing_in_memory() {
     engine.flush().unwrap();
 }
 
-/// Each change reaches the engine below by another route.
+/// Each change reaches the underlying engine by a different path.
 #[test]
 fn the_read_cache_serves_no_outdated_value() {
     let engine = without_flush_thread();
@@ -142,22 +131,22 @@ fn the_read_cache_serves_no_outdated_value() {
     assert!(cached());
     engine.import(&all(), &[], &put("key", "imported")).unwrap();
     check(Some("imported"));
-    let mut erasure = Batch::new();
-    erasure.delete_range(Family::Data, vec![]..vec![0xFF]);
-    engine.write(&erasure).unwrap();
+    let mut delete_all = Batch::new();
+    delete_all.delete_range(Family::Data, vec![]..vec![0xFF]);
+    engine.write(&delete_all).unwrap();
     check(None);
 }
 
 #[test]
-fn a_read_that_a_flush_overtook_is_not_cached() {
+fn a_read_that_races_with_a_flush_is_not_cached() {
     let engine = memory(1000);
-    let overtaken = engine.read(Family::Data, b"key", |below| {
+    let raced = engine.read(Family::Data, b"key", |below| {
         let found = below.get_cached(Family::Data, b"key");
         engine.write(&put("key", "new")).unwrap();
         engine.flush().unwrap();
         found
     });
-    assert_eq!(overtaken.unwrap(), Some(None));
+    assert_eq!(raced.unwrap(), Some(None));
     assert_eq!(engine.get(Family::Data, b"key").unwrap().unwrap(), "new");
 }
 
@@ -175,7 +164,7 @@ fn the_read_cache_stays_within_one_table() {
 
 #[test]
 fn the_read_cache_does_not_grow_while_tables_wait() {
-    let stalled = Guarded::by(|| Err(Error::new(Kind::Overloaded, "behind")));
+    let stalled = FaultyEngine::new(|| Err(Error::new(Kind::Overloaded, "behind")));
     let engine = BufferedEngine::new(stalled, 1000).unwrap();
     engine.write(&put("key", "value")).unwrap();
     engine.view().unwrap();
@@ -185,15 +174,13 @@ fn the_read_cache_does_not_grow_while_tables_wait() {
 
 #[test]
 fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
-    use crate::engine::Page;
-
     struct Cached(Arc<dyn View>);
     impl View for Cached {
         fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
             self.0.get(family, key)
         }
 
-        fn page(&self, _: Family, _: Range<Vec<u8>>, _: bool, _: Measure) -> Result<Page> {
+        fn page(&self, _: Family, _: Range<Vec<u8>>, _: bool, _: PageLimits) -> Result<Page> {
             panic!("a cached read must not block")
         }
 
@@ -202,9 +189,9 @@ fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
             family: Family,
             range: Range<Vec<u8>>,
             reverse: bool,
-            measure: Measure,
+            limits: PageLimits,
         ) -> Result<Option<Page>> {
-            self.0.page(family, range, reverse, measure).map(Some)
+            self.0.page(family, range, reverse, limits).map(Some)
         }
     }
     let below = MemoryEngine::new(usize::MAX);
@@ -215,16 +202,12 @@ fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
         changes.set(Family::Data, b"a", None);
         changes.set(Family::Data, b"c", Some(b"above"));
         (0..unrelated).for_each(|key| changes.set(Family::Data, &key.to_be_bytes(), None));
-        let view = Covered {
+        let view = OverlayView {
             tables: vec![Arc::new(changes.freeze())],
             below: Arc::new(Cached(below.view().unwrap())),
         };
-        let page = view.page_cached(
-            Family::Data,
-            b"a".to_vec()..b"z".to_vec(),
-            false,
-            Measure::of(9, 999),
-        );
+        let range = b"a".to_vec()..b"z".to_vec();
+        let page = view.page_cached(Family::Data, range, false, PageLimits::of(9, 999));
         Some(page.unwrap()?.items.into_iter().map(|item| item.key).collect::<Vec<_>>())
     };
     assert_eq!(keys(0).unwrap(), ["b", "c"]);
@@ -253,7 +236,7 @@ fn views_between_writes_stay_correct_and_leave_few_tables() {
         let [seen, expected] = views.map(|view| {
             let pages = [(false, 5), (true, 5), (false, 99), (true, 99)].map(|(reverse, items)| {
                 let page =
-                    view.page(Family::Data, vec![]..vec![1], reverse, Measure::of(items, 9999));
+                    view.page(Family::Data, vec![]..vec![1], reverse, PageLimits::of(items, 9999));
                 page.map(|page| (page.items, page.more)).unwrap()
             });
             (pages, view.get(Family::Meta, b"step").unwrap())
@@ -275,10 +258,10 @@ fn a_page_reads_the_engine_twice_at_most_however_many_tables_wait() {
             family: Family,
             range: Range<Vec<u8>>,
             reverse: bool,
-            measure: Measure,
-        ) -> Result<crate::engine::Page> {
+            limits: PageLimits,
+        ) -> Result<Page> {
             assert!(self.1.fetch_add(1, Ordering::Relaxed) < 2);
-            self.0.page(family, range, reverse, measure)
+            self.0.page(family, range, reverse, limits)
         }
     }
     let engine = MemoryEngine::new(usize::MAX);
@@ -289,6 +272,6 @@ fn a_page_reads_the_engine_twice_at_most_however_many_tables_wait() {
         Arc::new(table.freeze())
     });
     let below = Arc::new(Counted(engine.view().unwrap(), AtomicU32::new(0)));
-    let view = Covered { tables: tables.collect(), below };
+    let view = OverlayView { tables: tables.collect(), below };
     assert_eq!(view.scan(Family::Data, vec![]..vec![255], false, 3, 999).unwrap().len(), 3);
 }

@@ -5,7 +5,7 @@
 //! Family::Meta   group u16 | tag u8 | rest
 //!                            1 replica     which replica the stored group belongs to
 //!                            2 applied     how far the log has been applied
-//!                            3 session     session u64 | sequence u64: the answer given to a command
+//!                            3 session     session u64 | sequence u64: a command's cached response
 //!                            4 state       a partition's counters, or the state of the metadata group. Its parts:
 //!                                          0 | partition u16: an assignment
 //!                                          1 | node u64: a member
@@ -17,7 +17,7 @@
 //!                            7 expiry      0 | user's key: its expiries
 //!                                          1 | deadline u64 | revision u64: the key that expires then
 //!                                          2 | lease u64 | revision u64: a key of that lease
-//!                            8 lease       lease u64: a lease whose home this is
+//!                            8 lease       lease u64: a lease owned by this partition
 //!                            9 watch       0: the journal's header
 //!                                          1 | exact u8 | key or prefix: a subscription
 //!                                          2 | position u64: the chunk of the journal that ends there
@@ -28,7 +28,7 @@
 //!                                          1 | a job's state key: its neighbours in a list
 //! ```
 //!
-//! An attempt is home u16 | index u64 | nonce u64.
+//! An attempt is one try to commit a transaction: home partition u16 | index u64 | nonce u64.
 //!
 //! Numbers are big-endian, so keys sort numerically and each group is one contiguous range. A
 //! partition's group number is its partition number; `0xFFFF` is the metadata group. User keys keep
@@ -61,12 +61,12 @@ const SPLIT: u8 = 11;
 const KEY_GROUPS: u8 = 12;
 const QUEUE: u8 = 13;
 
-/// What stands before each user's key of a group in [`Family::Data`].
+/// The prefix of a group's user keys in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
     number(group).to_be_bytes()
 }
 
-/// Where a user's key lies in [`Family::Data`].
+/// The stored form of a user key in [`Family::Data`].
 pub fn data(group: GroupId, key: &[u8]) -> Vec<u8> {
     let mut stored = Vec::with_capacity(GROUP_BYTES + key.len());
     stored.put_slice(&data_prefix(group));
@@ -78,7 +78,7 @@ pub fn data(group: GroupId, key: &[u8]) -> Vec<u8> {
 pub fn data_range(group: GroupId) -> Range<Vec<u8>> {
     let end = match number(group).checked_add(1) {
         Some(next) => next.to_be_bytes().to_vec(),
-        // Nothing sorts above 0xFF.. of any length but a longer one: longer than any key may be.
+        // Only a longer run of 0xFF sorts above every valid key.
         None => vec![0xFF; GROUP_BYTES + limits::KEY_BYTES + 1],
     };
     data(group, &[])..end
@@ -95,29 +95,27 @@ pub fn meta_range(group: GroupId) -> Range<Vec<u8>> {
     meta(group, u8::MIN)..meta(group, u8::MAX)
 }
 
-/// A group's records in [`Family::Meta`] but for those that speak of the replica itself: which one it is,
-/// and how far it has applied the log.
+/// A group's records in [`Family::Meta`], except the replica ID and the applied position.
 pub fn records_range(group: GroupId) -> Range<Vec<u8>> {
     meta(group, SESSION)..meta(group, u8::MAX)
 }
 
-/// All that is stored of a group.
+/// All key ranges of a group.
 pub fn stored(group: GroupId) -> Ranges {
     vec![(Family::Data, data_range(group)), (Family::Meta, meta_range(group))]
 }
 
-/// Where the id of the replica that a stored group belongs to lies in [`Family::Meta`].
+/// The key of a group's replica ID in [`Family::Meta`].
 pub fn replica(group: GroupId) -> Vec<u8> {
     meta(group, REPLICA)
 }
 
-/// Where a group keeps how far it has applied the log, in [`Family::Meta`].
+/// The key of a group's applied position in [`Family::Meta`].
 pub fn applied(group: GroupId) -> Vec<u8> {
     meta(group, APPLIED)
 }
 
-/// Where the answer to one command of one session lies in [`Family::Meta`]. The answers of a session
-/// sort by their sequence.
+/// The key of a command's cached response in [`Family::Meta`]. A session's responses sort by sequence.
 pub fn session(group: GroupId, session: SessionId, sequence: u64) -> Vec<u8> {
     let mut stored = meta(group, SESSION);
     stored.put_u64(session.0);
@@ -140,7 +138,7 @@ pub fn parse_session(stored: &[u8]) -> Option<(SessionId, u64)> {
         .then(|| (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*sequence)))
 }
 
-/// Where the metadata group keeps its state, in [`Family::Meta`].
+/// The key of a group's state record in [`Family::Meta`].
 pub fn state(group: GroupId) -> Vec<u8> {
     meta(group, STATE)
 }
@@ -261,7 +259,7 @@ pub fn job_links(group: GroupId, state_key: &[u8]) -> Vec<u8> {
     tagged(group, QUEUE, &[1], state_key)
 }
 
-/// What a stored key of a partition belongs to, which decides where it goes in a split.
+/// The owner of a partition's stored key, which decides where the key goes in a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject<'a> {
     /// The user's key with these bytes.
@@ -274,7 +272,7 @@ pub enum Subject<'a> {
     Journal,
     /// A session.
     Session,
-    /// A transaction that has committed at this home.
+    /// A commit decision, stored in the transaction's home partition.
     Decision,
     /// All keys.
     Partition,
@@ -299,7 +297,7 @@ pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
     })
 }
 
-/// A stored key of one group as that of another.
+/// Replaces the group prefix of a stored key.
 pub fn regrouped(stored: &[u8], group: GroupId) -> Vec<u8> {
     data(group, stored.get(GROUP_BYTES..).unwrap_or_default())
 }
@@ -319,7 +317,7 @@ pub fn replicas(view: &dyn View) -> Result<Vec<(GroupId, Bytes)>> {
     while let Some((key, value)) = first(view, range.clone())? {
         let Some((prefix, tag)) = key.split_first_chunk::<GROUP_BYTES>() else { break };
         let prefix = u16::from_be_bytes(*prefix);
-        // What is of no group that there can be is passed over.
+        // Skip keys with an invalid group number.
         if let Some(group) = group(prefix)
             && tag == [REPLICA]
         {

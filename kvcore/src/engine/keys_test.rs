@@ -1,7 +1,5 @@
 //! Tests of the key layout.
 
-use std::sync::Arc;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -25,9 +23,15 @@ fn any_key() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
+fn replicas_after(batch: &Batch) -> Vec<(GroupId, Bytes)> {
+    let engine = MemoryEngine::new(usize::MAX);
+    engine.write(batch).unwrap();
+    replicas(engine.view().unwrap().as_ref()).unwrap()
+}
+
 proptest! {
     #[test]
-    fn a_key_lies_in_its_own_group_only(
+    fn a_key_is_only_in_its_own_groups_range(
         group in any_group(), other in any_group(), key in any_key(),
     ) {
         let stored = data(group, &key);
@@ -85,16 +89,13 @@ proptest! {
 
     #[test]
     fn stored_groups_are_listed(groups in proptest::collection::btree_set(any_group(), 0..20)) {
-        let engine = MemoryEngine::new(usize::MAX);
         let mut batch = Batch::new();
         for group in &groups {
             batch.put(Family::Meta, replica(*group), group.number().to_string());
             batch.put(Family::Meta, applied(*group), "applied");
             batch.put(Family::Meta, session(*group, SessionId(u64::MAX), 1), "answer");
         }
-        engine.write(&batch).unwrap();
-        let view: Arc<dyn View> = engine.view().unwrap();
-        let mut found = replicas(view.as_ref()).unwrap();
+        let mut found = replicas_after(&batch);
         prop_assert_eq!(found.len(), groups.len());
         found.sort();
         for ((found, value), group) in found.iter().zip(&groups) {
@@ -119,13 +120,10 @@ fn the_layout_on_disk_is_fixed() {
 
 #[test]
 fn a_group_without_a_replica_record_is_not_listed() {
-    let engine = MemoryEngine::new(usize::MAX);
     let mut batch = Batch::new();
     batch.put(Family::Meta, applied(GroupId::Partition(PartitionId(1))), "left over");
     batch.put(Family::Meta, replica(GroupId::Partition(PartitionId(2))), "here");
-    engine.write(&batch).unwrap();
-    let found = replicas(engine.view().unwrap().as_ref()).unwrap();
-    assert_eq!(found, [(GroupId::Partition(PartitionId(2)), Bytes::from("here"))]);
+    assert_eq!(replicas_after(&batch), [(GroupId::Partition(PartitionId(2)), Bytes::from("here"))]);
 }
 
 #[test]
@@ -138,8 +136,7 @@ fn foreign_keys_do_not_parse() {
 }
 
 #[test]
-fn what_is_of_no_group_is_passed_over() {
-    let engine = MemoryEngine::new(usize::MAX);
+fn keys_of_invalid_groups_are_skipped() {
     let mut batch = Batch::new();
     for foreign in
         [&[0, 1, 255][..], &[0x40, 0, REPLICA], &[0xFF, 0xFE, REPLICA], &[0xFF, 0xFF, 255]]
@@ -147,7 +144,5 @@ fn what_is_of_no_group_is_passed_over() {
         batch.put(Family::Meta, foreign, "foreign");
     }
     batch.put(Family::Meta, replica(GroupId::Metadata), "here");
-    engine.write(&batch).unwrap();
-    let found = replicas(engine.view().unwrap().as_ref()).unwrap();
-    assert_eq!(found, [(GroupId::Metadata, Bytes::from("here"))]);
+    assert_eq!(replicas_after(&batch), [(GroupId::Metadata, Bytes::from("here"))]);
 }

@@ -12,40 +12,37 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use parking_lot::{Mutex, RwLock};
 
-use super::page::Filling;
-use super::run::{Inspection, Walk, disjoint};
+use super::page::PageBuilder;
+use super::run::{Chunks, RunValidator, check_disjoint};
 use super::{
-    Batch, Content, Engine, Family, Item, Measure, Operation, Page, Part, Ranges, Run, Runs, View,
-    packed,
+    Batch, Content, Engine, Family, FamilyRange, Item, Operation, Page, PageLimits, Ranges, Run,
+    Runs, View, packed,
 };
 use crate::types::{Error, Kind, Result};
 
-/// What a pair takes beside its bytes, estimated: two handles in a tree node that is two thirds full,
-/// and the allocator's and reference counter's share for two buffers.
+/// The estimated overhead per pair: two handles in a tree node that is two thirds full, plus allocator and
+/// reference count overhead for two buffers.
 const PAIR_OVERHEAD: usize = 176;
 
 /// About how many bytes of keys and values one run carries.
 const RUN_BYTES: usize = 1024 * 1024;
 
-/// An engine in memory that counts its bytes. Reads and views never wait for each other; writes are
-/// applied one at a time, and an import is one of them.
+/// An in-memory engine that tracks its size. Reads and views run concurrently; writes and imports are serialized.
 pub struct MemoryEngine {
     families: RwLock<Families>,
-    /// Held by whoever changes the families, so that a long change can be made on a copy.
+    /// Serializes writers, so that a long change can be made on a copy.
     writer: Mutex<()>,
     limit_bytes: usize,
 }
 
 impl MemoryEngine {
-    /// An empty engine. Counted are keys, values and an estimated overhead for each pair, but not what
-    /// only a [`View`] still holds. The process takes within a fifth of what is counted for pairs that
-    /// were put once; where values of other lengths replace them over and over, an allocator that does
-    /// not move memory may waste half as much again.
+    /// An empty engine. Its size counts keys, values and an estimated overhead per pair, but not data held only by a
+    /// [`View`]. Actual memory use is within 20% of that for pairs written once. Repeated overwrites with different
+    /// lengths may add 50% of fragmentation.
     ///
-    /// An [`import`](Engine::import) that makes [`Family::Data`] grow and would bring the whole above
-    /// `limit_bytes` is refused with `Overloaded`. A write never is: it was agreed on, and whatever is agreed on
-    /// behind it, deletes as well, waits for it. Whoever lets writes in asks [`bytes`](MemoryEngine::bytes)
-    /// before.
+    /// An [`import`](Engine::import) that grows [`Family::Data`] and takes the total above `limit_bytes` fails with
+    /// `Overloaded`. A write never does: it is already committed, and rejecting it would block all later entries,
+    /// including deletes. Admission control must check [`bytes`](MemoryEngine::bytes) first.
     pub fn new(limit_bytes: usize) -> MemoryEngine {
         let families = RwLock::new(Families::default());
         MemoryEngine { families, writer: Mutex::new(()), limit_bytes }
@@ -56,7 +53,7 @@ impl MemoryEngine {
         self.families.read().bytes()
     }
 
-    /// Whether what is held may become `next`.
+    /// Checks the new state against the memory limit.
     fn admit(&self, families: &Families, next: &Families) -> Result<()> {
         if next.bytes() > self.limit_bytes && next.data.bytes > families.data.bytes {
             return Err(Error::new(
@@ -89,7 +86,7 @@ impl Engine for MemoryEngine {
     }
 
     fn write(&self, batch: &Batch) -> Result<()> {
-        let _alone = self.writer.lock();
+        let _guard = self.writer.lock();
         self.families.write().apply(batch);
         Ok(())
     }
@@ -107,25 +104,24 @@ impl Engine for MemoryEngine {
     }
 
     fn export(&self, view: Arc<dyn View>, ranges: Ranges, _dir: &Path) -> Runs {
-        Box::new(Walk::new(view, ranges, RUN_BYTES).map(|stretch| {
-            let stretch = stretch?;
-            let content = Content::Memory(packed::pack(&stretch.pairs)?);
-            Ok(Run { family: stretch.family, content })
+        Box::new(Chunks::new(view, ranges, RUN_BYTES).map(|chunk| {
+            let chunk = chunk?;
+            let content = Content::Memory(packed::pack(&chunk.pairs)?);
+            Ok(Run { family: chunk.family, content })
         }))
     }
 
-    /// Readers do not notice until it is done; writers wait for as long as it takes to put the pairs
-    /// into the tree.
+    /// Atomic for readers. Blocks writers while the pairs are inserted.
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
         let new = unpack(ranges, runs)?;
-        sound()?;
-        let _alone = self.writer.lock();
+        on_validated()?;
+        let _guard = self.writer.lock();
         let families = self.families.read().clone();
         let mut next = families.clone();
         for (family, range) in ranges {
@@ -151,21 +147,21 @@ impl Engine for MemoryEngine {
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
-/// The pairs of the runs, ready to be kept. Refuses runs that are not as they should be.
-fn unpack(ranges: &[Part], runs: &[Run]) -> Result<Vec<(Family, Pairs)>> {
+/// Decodes and validates the runs.
+fn unpack(ranges: &[FamilyRange], runs: &[Run]) -> Result<Vec<(Family, Pairs)>> {
     let mut spans = Vec::new();
     let mut unpacked = Vec::new();
     for (number, run) in runs.iter().enumerate() {
-        let mut inspection = Inspection::new(run.family, ranges);
-        let pairs = pairs(run, &mut inspection).map_err(|error| error.with("run", number))?;
-        spans.push(inspection.end().map_err(|error| error.with("run", number))?);
+        let mut validator = RunValidator::new(run.family, ranges);
+        let pairs = pairs(run, &mut validator).map_err(|error| error.with("run", number))?;
+        spans.push(validator.finish().map_err(|error| error.with("run", number))?);
         unpacked.push((run.family, pairs));
     }
-    disjoint(spans)?;
+    check_disjoint(spans)?;
     Ok(unpacked)
 }
 
-fn pairs(run: &Run, inspection: &mut Inspection<'_>) -> Result<Pairs> {
+fn pairs(run: &Run, validator: &mut RunValidator<'_>) -> Result<Pairs> {
     let Content::Memory(packed) = &run.content else {
         return Err(Error::new(
             Kind::Corruption,
@@ -173,14 +169,14 @@ fn pairs(run: &Run, inspection: &mut Inspection<'_>) -> Result<Pairs> {
         ));
     };
     let pairs = packed::unpack(packed)?.into_iter().map(|(key, value)| {
-        inspection.key(key)?;
-        // Copied, so that each pair can be given up alone.
+        validator.check_key(key)?;
+        // Copied, so that each pair can be freed independently.
         Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)))
     });
     pairs.collect()
 }
 
-/// Both families at one moment. A clone is cheap and does not change any more: it is the view.
+/// Both families. A clone is cheap and immutable, and serves as a view.
 #[derive(Clone, Default)]
 struct Families {
     data: Table,
@@ -229,14 +225,14 @@ impl View for Families {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Page> {
-        let mut page = Filling::new(measure);
+        let mut page = PageBuilder::new(limits);
         let mut pairs = self.family(family).range(&range);
         while let Some((key, value)) = if reverse { pairs.next_back() } else { pairs.next() } {
             let length = value.len();
-            let Some(kept) = page.room(key.len(), length) else { break };
-            // A part of it would keep all of it in memory, even when it is replaced.
+            let Some(kept) = page.admit(key.len(), length) else { break };
+            // A slice would keep the whole value allocated, even after an overwrite.
             let value = match kept == length {
                 true => value.clone(),
                 false => Bytes::copy_from_slice(value.get(..kept).unwrap_or(value)),
@@ -247,7 +243,7 @@ impl View for Families {
     }
 }
 
-/// One family: the pairs, and how many bytes they are counted as.
+/// One family's pairs and their accounted size.
 #[derive(Clone, Default)]
 struct Table {
     pairs: OrdMap<Bytes, Bytes>,
@@ -283,7 +279,7 @@ impl Table {
         range: &Range<Vec<u8>>,
     ) -> impl DoubleEndedIterator<Item = (&'a Bytes, &'a Bytes)> {
         let start = range.start.as_slice();
-        // A range that runs backwards holds nothing; what the tree makes of one is not documented.
+        // The tree's behaviour for an inverted range is undocumented.
         let end = range.end.as_slice().max(start);
         self.pairs.range::<_, [u8]>((Bound::Included(start), Bound::Excluded(end)))
     }
@@ -305,19 +301,19 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_an_engine() {
+    fn passes_the_conformance_suite() {
         conformance::suite(|| Arc::new(MemoryEngine::new(usize::MAX)));
     }
 
     #[test]
-    fn nothing_differs_between_memory_and_what_survives() {
+    fn get_persisted_sees_unflushed_writes() {
         let engine = MemoryEngine::new(1000);
         engine.write(&put(Family::Data, "a", 1)).unwrap();
         assert_eq!(engine.get_persisted(Family::Data, b"a").unwrap().unwrap().len(), 1);
     }
 
     #[test]
-    fn a_full_engine_takes_what_was_agreed_on() {
+    fn writes_are_accepted_above_the_limit() {
         let engine = MemoryEngine::new(10_000);
         engine.write(&put(Family::Data, "a", 9_000)).unwrap();
         engine.write(&put(Family::Data, "b", 9_000)).unwrap();
@@ -348,7 +344,7 @@ mod tests {
         assert_eq!(engine.bytes(), before);
         assert!(engine.get(Family::Data, b"b").unwrap().is_some());
         assert!(engine.get(Family::Meta, b"d").unwrap().is_none());
-        // What is replaced makes room.
+        // Replaced data does not count against the limit.
         engine.import(&part, &runs(8_900), &last).unwrap();
         assert_eq!(engine.get(Family::Data, b"a").unwrap().unwrap().len(), 8_900);
         assert!(engine.get(Family::Data, b"b").unwrap().is_none());
@@ -369,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_value_does_not_keep_the_message_it_came_in() {
+    fn a_stored_value_does_not_retain_its_source_buffer() {
         let engine = MemoryEngine::new(1_000_000);
         let message = Bytes::from(vec![7; 100_000]);
         let mut batch = Batch::new();

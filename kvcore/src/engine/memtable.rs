@@ -15,20 +15,20 @@ use super::{Batch, Family, Operation};
 
 /// Up to this many entries are sorted by comparing their keys.
 const FEW_ENTRIES: usize = 8;
-/// The same for keys that agree in this many bytes.
+/// Keys with a common prefix of this length are also compared directly.
 const SORTED_PREFIX: usize = 48;
 
 /// The last change to a key.
 #[derive(Clone, Copy)]
 struct Entry {
     hash: u64,
-    /// Where the key begins; the value follows it.
+    /// The offset of the key; the value follows it.
     at: usize,
     key: usize,
-    /// The bytes of the value; none for a key that was deleted, which hides what lies below.
+    /// The value's length; `None` for a tombstone.
     value: Option<usize>,
-    /// What there is room for behind the key.
-    room: usize,
+    /// The bytes available for the value.
+    capacity: usize,
 }
 
 impl Entry {
@@ -43,7 +43,7 @@ impl Entry {
 }
 
 /// Sorts entries whose keys agree in their first `depth` bytes. It compares copies of eight key bytes at a time, kept in
-/// place of the hash, because each look at a key is a cache miss.
+/// place of the hash, because each key access is a cache miss.
 fn sort(entries: &mut [Entry], bytes: &[u8], depth: usize) {
     if entries.len() <= FEW_ENTRIES || depth >= SORTED_PREFIX {
         return entries.sort_unstable_by(|one, other| one.key(bytes).cmp(other.key(bytes)));
@@ -59,9 +59,9 @@ fn sort(entries: &mut [Entry], bytes: &[u8], depth: usize) {
     }
 }
 
-/// Finds the entries of both families.
+/// The hash index of both families.
 struct Index {
-    /// Makes hashes that nobody outside can foresee.
+    /// Makes the hashes unpredictable to clients.
     seed: u64,
     data: HashTable<Entry>,
     meta: HashTable<Entry>,
@@ -85,7 +85,7 @@ impl Index {
     }
 }
 
-/// A table that takes changes.
+/// A mutable table.
 pub(super) struct Memtable {
     bytes: Vec<u8>,
     index: Index,
@@ -100,8 +100,7 @@ impl Default for Memtable {
 }
 
 impl Memtable {
-    /// Makes the changes of a batch, in its order. Ranges that it deletes are not looked at: what they hide cannot be
-    /// listed.
+    /// Applies a batch in order. Ignores range deletes, because their keys cannot be enumerated here.
     pub(super) fn apply(&mut self, batch: &Batch) {
         for operation in batch.operations() {
             match operation {
@@ -112,7 +111,7 @@ impl Memtable {
         }
     }
 
-    /// Records a value, or that the key has none.
+    /// Records a value or a tombstone.
     pub(super) fn set(&mut self, family: Family, key: &[u8], value: Option<&[u8]>) {
         let Memtable { bytes, index } = self;
         let hash = xxh3_64_with_seed(key, index.seed);
@@ -122,22 +121,23 @@ impl Memtable {
         };
         let new = value.unwrap_or_default();
         let length = value.map(<[u8]>::len);
-        let known = entries.find_mut(hash, |entry| entry.hash == hash && entry.key(bytes) == key);
-        match known {
-            Some(entry) if new.len() <= entry.room => {
+        let existing =
+            entries.find_mut(hash, |entry| entry.hash == hash && entry.key(bytes) == key);
+        match existing {
+            Some(entry) if new.len() <= entry.capacity => {
                 entry.value = length;
                 let start = entry.at + entry.key;
-                if let Some(place) = bytes.get_mut(start..start + new.len()) {
-                    place.copy_from_slice(new);
+                if let Some(slot) = bytes.get_mut(start..start + new.len()) {
+                    slot.copy_from_slice(new);
                 }
             }
-            known => {
+            existing => {
                 let (at, key_bytes) = (bytes.len(), key.len());
                 bytes.extend_from_slice(key);
                 bytes.extend_from_slice(new);
-                let entry = Entry { hash, at, key: key_bytes, value: length, room: new.len() };
-                match known {
-                    Some(known) => *known = entry,
+                let entry = Entry { hash, at, key: key_bytes, value: length, capacity: new.len() };
+                match existing {
+                    Some(existing) => *existing = entry,
                     None => drop(entries.insert_unique(hash, entry, |entry| entry.hash)),
                 }
             }
@@ -156,13 +156,13 @@ impl Memtable {
         }
     }
 
-    /// What is known of a key: its value, or that it has none. Nothing if it was not changed lately.
+    /// The key's value, `Some(None)` for a tombstone, or `None` if the table lacks the key.
     pub(super) fn get(&self, family: Family, key: &[u8]) -> Option<Option<&[u8]>> {
         self.index.find(&self.bytes, family, key).map(|entry| entry.value(&self.bytes))
     }
 
-    /// What it takes in memory, about.
-    pub(super) fn weight(&self) -> usize {
+    /// The approximate memory use in bytes.
+    pub(super) fn size(&self) -> usize {
         self.bytes.len() + (self.index.data.len() + self.index.meta.len()) * size_of::<Entry>()
     }
 
@@ -177,18 +177,17 @@ impl Memtable {
         self.index.meta.clear();
     }
 
-    /// The table as it is, for good.
     pub(super) fn freeze(self) -> Frozen {
         let (data, meta) = (OnceLock::new(), OnceLock::new());
-        Frozen { weight: self.weight(), bytes: self.bytes, index: self.index, data, meta }
+        Frozen { size: self.size(), bytes: self.bytes, index: self.index, data, meta }
     }
 }
 
-/// A table that does not change any more.
+/// An immutable table.
 pub(super) struct Frozen {
     bytes: Vec<u8>,
     index: Index,
-    weight: usize,
+    size: usize,
     /// The entries in the order of their keys.
     data: OnceLock<Vec<Entry>>,
     meta: OnceLock<Vec<Entry>>,
@@ -200,9 +199,9 @@ impl Frozen {
         self.index.find(&self.bytes, family, key).map(|entry| entry.value(&self.bytes))
     }
 
-    /// As [`Memtable::weight`].
-    pub(super) fn weight(&self) -> usize {
-        self.weight
+    /// As [`Memtable::size`].
+    pub(super) fn size(&self) -> usize {
+        self.size
     }
 
     /// The number of changed keys.
@@ -247,8 +246,8 @@ impl Frozen {
         })
     }
 
-    /// A table without entries that has the memory of this one: memory that was never touched is slow to write to.
-    pub(super) fn emptied(self) -> Memtable {
+    /// An empty table that reuses this one's memory, because writing to untouched pages is slow.
+    pub(super) fn recycle(self) -> Memtable {
         let mut table = Memtable { bytes: self.bytes, index: self.index };
         table.clear();
         table
@@ -269,9 +268,9 @@ mod tests {
     }
 
     proptest! {
-        /// Values get shorter and longer, go and come back, in their place or elsewhere.
+        /// Covers deletes, and overwrites both in place and by appending.
         #[test]
-        fn it_knows_the_last_change_to_each_key(changes in any_changes()) {
+        fn the_last_change_to_each_key_wins(changes in any_changes()) {
             let mut model = std::collections::BTreeMap::new();
             let mut table = Memtable::default();
             for (meta, key, value) in changes {
@@ -303,9 +302,9 @@ mod tests {
             let range = (Family::Data, [3])..(Family::Data, [7]);
             let expected = model.range(range).map(|((_, key), _)| key.to_vec());
             prop_assert!(some.eq(expected));
-            let table = table.emptied();
+            let table = table.recycle();
             prop_assert!(table.is_empty() && table.get(Family::Data, &[3]).is_none());
-            prop_assert_eq!(table.weight(), 0);
+            prop_assert_eq!(table.size(), 0);
         }
     }
 
@@ -331,10 +330,10 @@ mod tests {
         let mut batch = Batch::new();
         batch.put(Family::Meta, "key", "value");
         table.apply(&batch);
-        let weight = table.weight();
+        let size = table.size();
         for _ in 0..10 {
             table.apply(&batch);
         }
-        assert_eq!(table.weight(), weight);
+        assert_eq!(table.size(), size);
     }
 }

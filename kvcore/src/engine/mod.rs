@@ -60,35 +60,43 @@ pub(crate) use background::Background;
 pub use batch::{Batch, Operation};
 pub use buffered::BufferedEngine;
 pub use memory::MemoryEngine;
-pub use page::{Item, Measure, Page};
+pub use page::{Item, Page, PageLimits};
 #[cfg(feature = "rocksdb")]
-pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, forget_damaged};
-pub use run::{Content, Part, Ranges, Run, RunWriter};
+pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, remove_corrupt_database};
+pub use run::{Content, FamilyRange, Ranges, Run, RunWriter};
 pub use scratch::{ScratchEngine, overlaid};
-pub use single_file::WholeEngine;
+pub use single_file::SingleFileEngine;
 #[cfg(test)]
-pub(crate) use testing::faulty::Guarded;
+pub(crate) use testing::faulty::FaultyEngine;
 // The path of the released version.
 #[doc(hidden)]
 pub use single_file as whole;
 
 use crate::types::{Error, Kind, Result};
 
-/// Which of the two ordered maps of an engine a key lies in. A batch may change both.
+// Released names.
+pub use self::{
+    FamilyRange as Part, PageLimits as Measure, SingleFileEngine as WholeEngine, has_keys as holds,
+    range_deletes as erasure,
+};
+#[cfg(feature = "rocksdb")]
+pub use rocks::forget_damaged;
+
+/// A column family: one of an engine's two ordered maps. A batch may change both.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Family {
-    /// What users store.
+    /// User data.
     Data,
-    /// What a node remembers about each group.
+    /// Internal records of each group.
     Meta,
 }
 
-/// A page of at least this many bytes does not displace what is cached.
+/// Reading a page of at least this many bytes does not fill the block cache.
 pub const BULK_BYTES: usize = 2 * 1024 * 1024;
-/// Neither does a page with room for at least this many pairs, which is more than a client can ask for.
+/// As [`BULK_BYTES`], in pairs. It exceeds the largest page that a client can request.
 pub const BULK_ITEMS: usize = 32 * 1024;
 
-/// What [`Engine::export`] makes, one run for each call of `next`.
+/// The lazily produced runs of [`Engine::export`].
 pub type Runs = Box<dyn Iterator<Item = Result<Run>> + Send>;
 
 /// An ordered map of bytes to bytes, in two families, that changes in batches.
@@ -103,7 +111,7 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// `Corruption` when the stored bytes do not match their checksum; `Internal` when reading fails.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// As [`get`](Engine::get) without waiting for the disk: `None` if the answer is not in memory.
+    /// As [`get`](Engine::get) without waiting for the disk: `None` if the result is not in memory.
     ///
     /// # Errors
     /// As [`get`](Engine::get).
@@ -111,9 +119,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
         self.get(family, key).map(Some)
     }
 
-    /// What a restart after a power loss would find under the key: an older value than [`get`], or
-    /// none, until the next flush. An engine that keeps nothing across a restart has nothing to
-    /// fall behind with, and answers the same as [`get`].
+    /// The value that a restart after power loss would find; it lags [`get`] until the next flush. For a volatile
+    /// engine it equals [`get`].
     ///
     /// [`get`]: Engine::get
     ///
@@ -121,22 +128,17 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// As [`get`].
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Applies a batch whole or not at all, its operations in order. It is visible when this returns,
-    /// and durable after the next [`flush`](Engine::flush). Batches written one after the other never
-    /// survive a crash without those before them.
+    /// Applies a batch atomically and in order. It is visible on return, and durable after the next
+    /// [`flush`](Engine::flush). A crash leaves a prefix of the batches.
     ///
-    /// Waits for no disk, so that it may be called on a thread that serves others too: where the
-    /// disk has fallen too far behind, the answer is `Overloaded`, and the same batch may be tried
-    /// again a little later.
+    /// Never waits for the disk, so it may be called on a shared thread.
     ///
     /// # Errors
-    /// `Overloaded` when the disk has to catch up with earlier writes, `StorageFull` when it is full; both
-    /// pass. `Corruption` or `Internal` when the engine has
-    /// [failed](Engine::failure). Nothing of the batch has been applied in any of these cases.
+    /// `Overloaded` when the disk is behind on earlier writes, `StorageFull` when it is full; both are retryable.
+    /// `Corruption` or `Internal` when the engine has [failed](Engine::failure). On error, nothing is applied.
     fn write(&self, batch: &Batch) -> Result<()>;
 
-    /// As [`write`](Engine::write), for operations that are in no batch; `bytes` is about what their keys and values
-    /// have.
+    /// As [`write`](Engine::write), from an iterator. `bytes` is the approximate size of the keys and values.
     ///
     /// # Errors
     /// As [`write`](Engine::write).
@@ -150,20 +152,17 @@ pub trait Engine: Send + Sync + Debug + 'static {
         self.write(&batch)
     }
 
-    /// Writes, and waits where [`write`](Engine::write) would have to be tried again because the disk has to
-    /// catch up: for as long as `patience`. Blocks.
+    /// As [`write`](Engine::write), retrying on `Overloaded` for up to `timeout`. Blocks.
     ///
     /// # Errors
     /// As [`write`](Engine::write).
-    fn write_waiting(&self, batch: &Batch, patience: Duration) -> Result<()> {
-        patiently(patience, || self.write(batch))
+    fn write_waiting(&self, batch: &Batch, timeout: Duration) -> Result<()> {
+        retry_while_overloaded(timeout, || self.write(batch))
     }
 
-    /// What the engine has failed with for good: `Corruption` when files that it had to rewrite turned
-    /// out to be damaged or missing, `Internal` when the disk refused to store what it must for
-    /// another reason than being full. From then on nothing can be written, and what was not flushed
-    /// is lost when the engine is opened anew, which is what ends this; reads go on as far as they
-    /// can. None while the engine works, or only waits for the disk to have room again.
+    /// The engine's fatal error, if any: `Corruption` when files that it had to rewrite are corrupt or missing,
+    /// `Internal` for a write error other than a full disk. Writes then fail until the engine is reopened, which loses
+    /// unflushed data; reads continue where possible. Waiting for disk space is not a failure.
     ///
     /// Takes about as long as writing an empty batch.
     fn failure(&self) -> Option<Error>;
@@ -171,44 +170,40 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Checks that the engine's directory has not been removed, moved or replaced.
     ///
     /// # Errors
-    /// `Corruption`. The engine creates and deletes no more files then: the path may lead to another store.
+    /// `Corruption`. The engine then stops creating and deleting files, because the path may belong to another store.
     fn check_in_place(&self) -> Result<()> {
         Ok(())
     }
 
-    /// Opens the engine anew, from what is on disk, after it has [failed](Engine::failure). What was not
-    /// flushed is gone. Nobody may be using it: whoever calls meanwhile is answered `Unavailable`. An
-    /// engine in memory has nothing to open.
+    /// Reopens the engine from disk after a [failure](Engine::failure), losing unflushed data. It must not be in use:
+    /// concurrent calls get `Unavailable`. A no-op for an in-memory engine.
     ///
     /// # Errors
-    /// `Overloaded` when somebody holds a view for too long, and everything is as before; else as when
-    /// it was first opened, and it stays closed. It can be tried again.
+    /// `Overloaded`, with no effect, when a view is held for too long. Otherwise the errors of opening, which leave
+    /// the engine closed. It can be retried.
     fn reopen(&self) -> Result<()> {
         Ok(())
     }
 
-    /// Rids the engine of what is damaged: what can be read of each of these groups of ranges is kept,
-    /// groups that cannot be read as a whole (damaged, or refused by the disk) and everything else are
-    /// dropped. `damaged` is called for each such group, by its number, before anything is dropped; if it
-    /// fails nothing is. Nobody may be using the engine, as for [`reopen`](Engine::reopen). An engine in
-    /// memory has nothing to do.
+    /// Keeps the fully readable `groups` of ranges and drops all other data. First calls `on_corrupt` with the index of
+    /// each corrupt or unreadable group; if that fails, nothing is dropped. The engine must not be in use, as for
+    /// [`reopen`](Engine::reopen). A no-op for an in-memory engine.
     ///
     /// # Errors
-    /// Those of `damaged`; `StorageFull`: a second copy of the state is made; else as
-    /// [`reopen`](Engine::reopen). It can be tried again.
+    /// Those of `on_corrupt`; `StorageFull`, since the state is copied; otherwise as [`reopen`](Engine::reopen).
+    /// It can be retried.
     fn salvage(
         &self,
         _groups: &[Ranges],
-        _damaged: &mut dyn FnMut(usize, Error) -> Result<()>,
+        _on_corrupt: &mut dyn FnMut(usize, Error) -> Result<()>,
     ) -> Result<()> {
         Ok(())
     }
 
-    /// The engine at this moment, unchanged by later writes for as long as it is held. Cheap to take;
-    /// holding it keeps what has been overwritten since, so do not hold it for longer than needed.
+    /// A point-in-time view. It is cheap to take but retains overwritten data, so drop it promptly.
     ///
     /// # Errors
-    /// `Internal` when the engine cannot make one.
+    /// `Internal` when the view cannot be created.
     fn view(&self) -> Result<Arc<dyn View>>;
 
     /// A view that may lack recent writes, for checking what is stored. Taking it does not affect writes.
@@ -222,12 +217,11 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Returns once everything that was written before the call is on stable storage.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room for it, `Overloaded` when the disk does not catch up with
-    /// earlier writes in time; nothing is lost, and a later call can succeed. `Corruption` or `Internal` when the engine has [failed](Engine::failure).
+    /// `StorageFull`, or `Overloaded` on a timeout waiting for earlier writes; both lose nothing and are retryable.
+    /// `Corruption` or `Internal` when the engine has [failed](Engine::failure).
     fn flush(&self) -> Result<()>;
 
-    /// Whether scans have been slowed by deletions that only a [`flush`](Engine::flush) lets the engine discard. Asking
-    /// resets the answer.
+    /// Whether scans were slowed by tombstones that only a [`flush`](Engine::flush) can clear. Resets the flag.
     fn wants_flush(&self) -> bool {
         false
     }
@@ -237,62 +231,56 @@ pub trait Engine: Send + Sync + Debug + 'static {
         0
     }
 
-    /// Frees the disk space of deleted keys, step by step while `wanted` holds. Blocks.
+    /// Frees the disk space of deleted keys, step by step while `keep_going` holds. Blocks.
     ///
     /// # Errors
     /// As [`flush`](Engine::flush). After `StorageFull`, the engine may report a [`failure`](Engine::failure) of that
     /// kind, to be reopened before the next attempt.
-    fn reclaim(&self, _wanted: &dyn Fn() -> bool) -> Result<()> {
+    fn reclaim(&self, _keep_going: &dyn Fn() -> bool) -> Result<()> {
         Ok(())
     }
 
-    /// Flushes, then frees the disk space of deleted and overwritten values, step by step while `wanted` holds. Blocks.
+    /// Flushes, then frees the disk space of deleted and overwritten values, in steps while `keep_going` holds. Blocks.
     ///
     /// # Errors
     /// As [`flush`](Engine::flush).
-    fn compact(&self, _wanted: &dyn Fn() -> bool) -> Result<()> {
+    fn compact(&self, _keep_going: &dyn Fn() -> bool) -> Result<()> {
         Ok(())
     }
 
-    /// Copies what a view holds in these ranges, run by run, on demand: each call of `next` makes the
-    /// next run, in the order of the ranges. Any view will do, also one of another engine.
+    /// Exports the ranges of a view as lazily produced runs, in range order. The view may be from another engine.
     ///
-    /// A file-based engine makes each run a file in `dir`, which exists; the caller owns the files and
-    /// removes them. An engine in memory has no use for `dir`. What one run holds is bounded: about
-    /// 64 MiB of a file, about 1 MiB in memory, or one pair.
+    /// A file-based engine writes each run to a file in the existing `dir`; the caller must remove the files. An
+    /// in-memory engine ignores `dir`. A run holds at most about 64 MiB in a file, 1 MiB in memory, or one pair.
     ///
     /// # Errors
-    /// Each step: as [`get`](Engine::get), and `StorageFull` when there is no room for the file. After
-    /// an error there are no more runs, and no file is left of the one that was being made.
+    /// Per run: as [`get`](Engine::get), or `StorageFull`. An error ends the iteration and leaves no partial file.
     fn export(&self, view: Arc<dyn View>, ranges: Ranges, dir: &Path) -> Runs;
 
-    /// Replaces everything in `ranges` by what the runs hold, then applies `last`. All of it is durable
-    /// after the next [`flush`](Engine::flush). Views that were taken before do not change. Runs may come in
-    /// any order; their files are left where they are, unchanged, so that it can be done again after a crash:
-    /// before that flush the ranges may hold anything. Nobody else may write into them meanwhile.
+    /// Replaces the contents of `ranges` with the runs, given in any order, then applies `last`. Existing views are
+    /// unaffected. The ranges must have no other writers.
     ///
-    /// Checks before it changes anything that each run is whole, sorted, and lies inside the ranges.
+    /// The result is durable after the next [`flush`](Engine::flush). An earlier crash leaves the ranges undefined; the
+    /// runs' files are not modified, so the import can be repeated.
     ///
     /// # Errors
-    /// `Corruption` for a run that is not as it should be, and nothing has changed. `Overloaded` when
-    /// a memory budget is used up, and nothing has changed, or when the disk does not catch up with
-    /// earlier writes in time; `StorageFull` when there is no room; otherwise as
+    /// With no effect: `Corruption` unless each run is intact, sorted and inside the ranges; `Overloaded` above a
+    /// memory limit. Also `Overloaded` on a timeout waiting for earlier writes, `StorageFull`, and the errors of
     /// [`write`](Engine::write) and [`flush`](Engine::flush).
-    fn import(&self, ranges: &[Part], runs: &[Run], last: &Batch) -> Result<()> {
+    fn import(&self, ranges: &[FamilyRange], runs: &[Run], last: &Batch) -> Result<()> {
         self.import_after(ranges, runs, last, &|| Ok(()))
     }
 
-    /// The same, but when the runs were checked, and nothing has changed yet, it calls `sound`; if that fails,
-    /// nothing does.
+    /// As [`import`](Engine::import), calling `on_validated` between validation and the first change.
     ///
     /// # Errors
-    /// Those of `sound`, else as [`import`](Engine::import).
+    /// Those of `on_validated`, with no effect; otherwise as [`import`](Engine::import).
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()>;
 
     /// Starts a run, if that adds sorted data more cheaply than [`write`](Engine::write) does. Blocks.
@@ -304,7 +292,7 @@ pub trait Engine: Send + Sync + Debug + 'static {
     }
 
     /// Adds a run of this engine's [`run_writer`](Engine::run_writer), as if its pairs were written now. It may survive a
-    /// crash without earlier writes. Nobody else may write into its range meanwhile. Blocks.
+    /// crash without earlier writes. Its range must have no other writers. Blocks.
     ///
     /// # Errors
     /// As [`import`](Engine::import).
@@ -312,29 +300,25 @@ pub trait Engine: Send + Sync + Debug + 'static {
         Err(Error::internal("this engine does not ingest runs"))
     }
 
-    /// About how many bytes the keys from `range.start` up to but without `range.end` take. Good for
-    /// balancing and for showing to people, no better.
+    /// The approximate size of a range, accurate enough only for balancing and display.
     ///
     /// # Errors
-    /// `Internal` when the engine cannot tell.
+    /// `Internal` when no estimate is available.
     fn approximate_bytes(&self, family: Family, range: Range<Vec<u8>>) -> Result<u64>;
 }
 
-/// One moment of an engine. May be shared between threads, and outlives the engine it came from.
+/// A point-in-time view of an engine. It is thread-safe and may outlive the engine.
 pub trait View: Send + Sync + 'static {
-    /// The value that the key had at this moment, or `None`.
+    /// The key's value in this view, or `None`.
     ///
     /// # Errors
     /// As [`Engine::get`].
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// A page of pairs with `range.start <= key < range.end`, ascending, or descending from the end
-    /// of the range if `reverse`. It ends with the range, after so many pairs, or before the
-    /// pair that would bring keys and values above so many bytes; the first pair is returned
-    /// whatever its size. No pairs means that there are none (or none are wanted).
+    /// A page of the pairs in `range`, ascending, or descending if `reverse`, within the item and byte limits. The first
+    /// pair is returned whatever its size, so an empty page means an empty range or an item limit of zero.
     ///
-    /// To go on, call again with `range.start` just behind the last key (the key followed by a zero
-    /// byte), or in reverse with `range.end` at the last key.
+    /// To continue, set `range.start` to the last key plus a zero byte, or in reverse `range.end` to the last key.
     ///
     /// # Errors
     /// As [`Engine::get`].
@@ -343,7 +327,7 @@ pub trait View: Send + Sync + 'static {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Page>;
 
     /// As [`page`](View::page), or `None` if that would read from the disk or take long. Does not block.
@@ -355,12 +339,12 @@ pub trait View: Send + Sync + 'static {
         _family: Family,
         _range: Range<Vec<u8>>,
         _reverse: bool,
-        _measure: Measure,
+        _limits: PageLimits,
     ) -> Result<Option<Page>> {
         Ok(None)
     }
 
-    /// As [`page`](View::page) with whole values, as key and value.
+    /// As [`page`](View::page), returning keys with untruncated values.
     ///
     /// # Errors
     /// As [`Engine::get`].
@@ -372,16 +356,16 @@ pub trait View: Send + Sync + 'static {
         limit_items: usize,
         limit_bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>> {
-        let measure = Measure::of(limit_items, limit_bytes);
-        let page = self.page(family, range, reverse, measure)?;
+        let limits = PageLimits::of(limit_items, limit_bytes);
+        let page = self.page(family, range, reverse, limits)?;
         Ok(page.items.into_iter().map(|item| (item.key, item.value)).collect())
     }
 }
 
-/// Tries to write until the disk has caught up, for as long as `patience`. Blocks.
-fn patiently(patience: Duration, write: impl Fn() -> Result<()>) -> Result<()> {
+/// Retries `write` on `Overloaded` for up to `timeout`. Blocks.
+fn retry_while_overloaded(timeout: Duration, write: impl Fn() -> Result<()>) -> Result<()> {
     const PAUSE: Duration = Duration::from_millis(10);
-    let mut left = patience;
+    let mut left = timeout;
     loop {
         match write() {
             Err(error) if error.kind() == Kind::Overloaded && !left.is_zero() => {
@@ -393,21 +377,20 @@ fn patiently(patience: Duration, write: impl Fn() -> Result<()>) -> Result<()> {
     }
 }
 
-/// Whether there is anything in a range.
+/// Whether a range contains any key.
 ///
 /// # Errors
 /// As [`Engine::get`].
-pub fn holds(view: &dyn View, family: Family, range: Range<Vec<u8>>) -> Result<bool> {
-    let any = Measure { items: 1, bytes: 0, whole: 0, head: 0 };
+pub fn has_keys(view: &dyn View, family: Family, range: Range<Vec<u8>>) -> Result<bool> {
+    let any = PageLimits { items: 1, bytes: 0, whole: 0, head: 0 };
     Ok(!view.page(family, range, false, any)?.items.is_empty())
 }
 
-/// What deletes everything in these ranges, be it readable or not. A range that holds nothing is left out:
-/// engines remember for long what was deleted.
-pub fn erasure(view: &dyn View, ranges: &[Part]) -> Batch {
+/// A batch that deletes these ranges, even unreadable ones. Skips empty ones, since range tombstones are long-lived.
+pub fn range_deletes(view: &dyn View, ranges: &[FamilyRange]) -> Batch {
     let mut batch = Batch::new();
     for (family, range) in ranges {
-        if holds(view, *family, range.clone()).unwrap_or(true) {
+        if has_keys(view, *family, range.clone()).unwrap_or(true) {
             batch.delete_range(*family, range.clone());
         }
     }

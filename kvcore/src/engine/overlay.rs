@@ -8,24 +8,24 @@ use bytes::Bytes;
 use itertools::Itertools;
 
 use super::memtable::Frozen;
-use super::page::Filling;
-use super::{Family, Item, Measure, Page, View};
+use super::page::PageBuilder;
+use super::{Family, Item, Page, PageLimits, View};
 use crate::types::{Error, Result};
 
 /// More changes take too long to sort and skip on an async thread.
-const FEW_CHANGES: usize = 512;
+const MAX_INLINE_CHANGES: usize = 512;
 
 /// A key, and its value unless it was deleted.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Tables of changes over a view of the engine.
-pub(super) struct Covered {
+pub(super) struct OverlayView {
     /// The newest first.
     pub(super) tables: Vec<Arc<Frozen>>,
     pub(super) below: Arc<dyn View>,
 }
 
-impl View for Covered {
+impl View for OverlayView {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         match self.tables.iter().find_map(|table| table.get(family, key)) {
             Some(value) => Ok(value.map(Bytes::copy_from_slice)),
@@ -38,10 +38,10 @@ impl View for Covered {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Page> {
-        let below = |range| self.below.page(family, range, reverse, measure).map(Some);
-        let page = self.merged(family, range, reverse, measure, below)?;
+        let below = |range| self.below.page(family, range, reverse, limits).map(Some);
+        let page = self.merged(family, range, reverse, limits, below)?;
         page.ok_or_else(|| Error::internal("a blocking read returned no page"))
     }
 
@@ -50,45 +50,45 @@ impl View for Covered {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Option<Page>> {
-        if self.tables.iter().map(|table| table.len()).sum::<usize>() > FEW_CHANGES {
+        if self.tables.iter().map(|table| table.len()).sum::<usize>() > MAX_INLINE_CHANGES {
             return Ok(None);
         }
-        let below = |range| self.below.page_cached(family, range, reverse, measure);
-        self.merged(family, range, reverse, measure, below)
+        let below = |range| self.below.page_cached(family, range, reverse, limits);
+        self.merged(family, range, reverse, limits, below)
     }
 }
 
-impl Covered {
-    /// A page of the changes merged with the pages that `read_below` returns; `None` if it returns that.
+impl OverlayView {
+    /// Merges the changes with the pages from `read_below`; `None` if that misses.
     fn merged(
         &self,
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
         read_below: impl Fn(Range<Vec<u8>>) -> Result<Option<Page>>,
     ) -> Result<Option<Page>> {
         if self.tables.iter().all(|table| table.range(family, &range).next().is_none()) {
             return read_below(range);
         }
-        let mut page = Filling::new(measure);
+        let mut page = PageBuilder::new(limits);
         let mut rest = Some(range);
         while let Some(range) = rest {
-            // What a page of those below holds is all there is as far as its last key.
+            // An underlying page is complete up to its last key.
             let Some(below) = read_below(range.clone())? else { return Ok(None) };
-            let (stretch, next) = match below.items.last().filter(|_| below.more) {
+            let (span, next) = match below.items.last().filter(|_| below.more) {
                 Some(last) if reverse => {
                     (last.key.to_vec()..range.end, Some(range.start..last.key.to_vec()))
                 }
                 Some(last) => {
-                    let behind = [last.key.as_ref(), &[0]].concat();
-                    (range.start..behind.clone(), Some(behind..range.end))
+                    let after_last = [last.key.as_ref(), &[0]].concat();
+                    (range.start..after_last.clone(), Some(after_last..range.end))
                 }
                 None => (range, None),
             };
-            let changes = self.tables.iter().map(|table| table.range(family, &stretch));
+            let changes = self.tables.iter().map(|table| table.range(family, &span));
             let full = match reverse {
                 true => {
                     merge(&mut page, changes.map(Iterator::rev), below.items, Ordering::reverse)
@@ -101,42 +101,42 @@ impl Covered {
     }
 }
 
-/// Fills a page with the pairs below as the tables change them, and returns whether it is full. All are sorted by the
-/// key order as mapped by `turn`. The first table that has a key decides.
+/// Fills a page with `below` overlaid by the tables, and returns whether it is full. All inputs are sorted by key
+/// in the given direction. The first table that has a key wins.
 fn merge<'a>(
-    page: &mut Filling,
+    page: &mut PageBuilder,
     tables: impl Iterator<Item = impl Iterator<Item = Change<'a>>>,
     below: Vec<Item>,
-    turn: impl Fn(Ordering) -> Ordering,
+    direction: impl Fn(Ordering) -> Ordering,
 ) -> bool {
     let changes = tables
         .enumerate()
         .map(|(age, table)| table.map(move |(key, value)| (key, age, value)))
-        .kmerge_by(|one, other| turn(one.0.cmp(other.0)).then(one.1.cmp(&other.1)).is_lt())
+        .kmerge_by(|one, other| direction(one.0.cmp(other.0)).then(one.1.cmp(&other.1)).is_lt())
         .map(|(key, _, value)| (key, value))
         .dedup_by(|one, other| one.0 == other.0);
     let (mut changes, mut below) = (changes.peekable(), below.into_iter().peekable());
     loop {
         let order = match (changes.peek(), below.peek()) {
-            (Some((key, _)), Some(item)) => turn((*key).cmp(&item.key)),
+            (Some((key, _)), Some(item)) => direction((*key).cmp(&item.key)),
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
         if order.is_eq() {
-            // The change hides it.
+            // The change shadows this pair.
             drop(below.next());
         }
         if order.is_gt() {
-            // What does not fit whole was cut as it would be here.
+            // The value is already truncated to the same limits.
             let Some(item) = below.next() else { return false };
-            if page.room(item.key.len(), item.length).is_none() {
+            if page.admit(item.key.len(), item.length).is_none() {
                 return true;
             }
             page.push(item);
         } else {
             let Some((key, value)) = changes.next() else { return false };
             let Some(value) = value else { continue };
-            let Some(kept) = page.room(key.len(), value.len()) else { return true };
+            let Some(kept) = page.admit(key.len(), value.len()) else { return true };
             page.copy(key, value.get(..kept).unwrap_or(value), value.len());
         }
     }

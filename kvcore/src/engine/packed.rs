@@ -11,38 +11,38 @@ use bytes::Bytes;
 use crate::types::{Error, Kind, Result};
 
 const FORMAT: u8 = 1;
-const HEAD: usize = 5;
+const HEADER_BYTES: usize = 5;
 
-/// Pairs as bytes.
 pub(super) fn pack(pairs: &[(Bytes, Bytes)]) -> Result<Bytes> {
     let body = pairs.iter().map(|(key, value)| key.len() + value.len() + 8).sum::<usize>();
-    let mut packed = Vec::with_capacity(HEAD + body + 8);
-    packed.extend_from_slice(&[0; HEAD]);
+    let mut packed = Vec::with_capacity(HEADER_BYTES + body + 8);
+    packed.extend_from_slice(&[0; HEADER_BYTES]);
     packed = postcard::to_extend(pairs, packed)
         .map_err(|error| Error::internal("sorted run cannot be encoded").because(error))?;
-    if let Some((head, body)) = packed.split_first_chunk_mut::<HEAD>() {
+    if let Some((header, body)) = packed.split_first_chunk_mut::<HEADER_BYTES>() {
         let [a, b, c, d] = crc32c::crc32c(body).to_le_bytes();
-        *head = [FORMAT, a, b, c, d];
+        *header = [FORMAT, a, b, c, d];
     }
     Ok(Bytes::from(packed))
 }
 
-/// The pairs again, which share the memory of `packed`.
+/// Decodes the pairs, borrowing from `packed`.
 pub(super) fn unpack(packed: &[u8]) -> Result<Vec<(&[u8], &[u8])>> {
-    let damaged = |what: &str| Error::new(Kind::Corruption, what);
-    let (&[format, a, b, c, d], body) =
-        packed.split_first_chunk::<HEAD>().ok_or_else(|| damaged("sorted run has no header"))?;
+    let corrupt = |what: &str| Error::new(Kind::Corruption, what);
+    let (&[format, a, b, c, d], body) = packed
+        .split_first_chunk::<HEADER_BYTES>()
+        .ok_or_else(|| corrupt("sorted run has no header"))?;
     if format != FORMAT {
-        return Err(damaged("sorted run has an unknown format").with("format", format));
+        return Err(corrupt("sorted run has an unknown format").with("format", format));
     }
     if crc32c::crc32c(body) != u32::from_le_bytes([a, b, c, d]) {
-        return Err(damaged("sorted run checksum mismatch"));
+        return Err(corrupt("sorted run checksum mismatch"));
     }
     let (pairs, rest) = postcard::take_from_bytes(body)
-        .map_err(|error| damaged("sorted run does not parse").because(error))?;
+        .map_err(|error| corrupt("sorted run does not parse").because(error))?;
     match rest {
         [] => Ok(pairs),
-        _ => Err(damaged("sorted run has trailing bytes")),
+        _ => Err(corrupt("sorted run has trailing bytes")),
     }
 }
 
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_come_back() {
+    fn pairs_round_trip() {
         for pairs in [pairs(), Vec::new()] {
             let packed = pack(&pairs).unwrap();
             let unpacked = unpack(&packed).unwrap();
@@ -68,13 +68,13 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_and_any_cut_is_found() {
+    fn any_bit_flip_or_truncation_is_detected() {
         let packed = pack(&pairs()).unwrap();
         for at in 0..packed.len() {
             for bit in 0..8 {
-                let mut damaged = packed.to_vec();
-                damaged[at] ^= 1 << bit;
-                assert_eq!(unpack(&damaged).unwrap_err().kind(), Kind::Corruption);
+                let mut corrupt = packed.to_vec();
+                corrupt[at] ^= 1 << bit;
+                assert_eq!(unpack(&corrupt).unwrap_err().kind(), Kind::Corruption);
             }
             assert_eq!(unpack(&packed[..at]).unwrap_err().kind(), Kind::Corruption);
         }
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_is_fixed() {
+    fn the_encoding_is_stable() {
         let pairs = [(Bytes::from_static(b"k"), Bytes::from_static(b"va"))];
         let packed = pack(&pairs).unwrap();
         assert_eq!(packed[0], 1);

@@ -5,23 +5,23 @@ use bytes::Bytes;
 
 use crate::types::Copier;
 
-/// How much goes onto a page.
+/// The size limits of a page.
 #[derive(Clone, Copy, Debug)]
-pub struct Measure {
-    /// Pairs at most.
+pub struct PageLimits {
+    /// The maximum number of pairs.
     pub items: usize,
-    /// Bytes of keys and values at most, but for the first pair. What is cut off does not count.
+    /// The maximum bytes of keys and values after truncation. The first pair may exceed it.
     pub bytes: usize,
-    /// A value of more bytes than that is cut.
+    /// The maximum length of a value that is returned whole. Longer values are truncated.
     pub whole: usize,
-    /// What is left of a value that is cut, in bytes.
+    /// The length of the prefix that is kept of a truncated value.
     pub head: usize,
 }
 
-impl Measure {
-    /// So many pairs and bytes, with nothing cut.
-    pub fn of(items: usize, bytes: usize) -> Measure {
-        Measure { items, bytes, whole: usize::MAX, head: 0 }
+impl PageLimits {
+    /// Limits without truncation of values.
+    pub fn of(items: usize, bytes: usize) -> PageLimits {
+        PageLimits { items, bytes, whole: usize::MAX, head: 0 }
     }
 }
 
@@ -30,40 +30,38 @@ impl Measure {
 pub struct Item {
     /// The key.
     pub key: Bytes,
-    /// The value, or its head if it was cut.
+    /// The value, or its prefix if truncated.
     pub value: Bytes,
-    /// How many bytes the whole value has.
+    /// The value's untruncated length.
     pub length: usize,
 }
 
-/// What lies in a range, as far as it was wanted at once.
+/// One page of a range scan.
 #[derive(Debug)]
 pub struct Page {
     /// The pairs, in order.
     pub items: Vec<Item>,
-    /// Whether there are more behind them in the range. Not told if none were wanted.
+    /// Whether more pairs follow in the range. Unspecified if the item limit was zero.
     pub more: bool,
 }
 
-/// A page that is being filled.
-pub(super) struct Filling {
-    measure: Measure,
+pub(super) struct PageBuilder {
+    limits: PageLimits,
     page: Page,
     bytes_left: usize,
     copies: Copier,
 }
 
-impl Filling {
-    /// An empty page.
-    pub(super) fn new(measure: Measure) -> Filling {
+impl PageBuilder {
+    pub(super) fn new(limits: PageLimits) -> PageBuilder {
         let page = Page { items: Vec::new(), more: false };
-        Filling { measure, page, bytes_left: measure.bytes, copies: Copier::default() }
+        PageBuilder { limits, page, bytes_left: limits.bytes, copies: Copier::default() }
     }
 
-    /// How many bytes of its value the next pair of the range has on the page; none if it does not belong there, and the
-    /// page is full. The first does whatever its size, or a scan could not get past it.
-    pub(super) fn room(&mut self, key_bytes: usize, value_bytes: usize) -> Option<usize> {
-        let Measure { items, whole, head, .. } = self.measure;
+    /// How many bytes of the next pair's value to keep; `None` if the page is full. The first pair always fits, so
+    /// that a scan makes progress.
+    pub(super) fn admit(&mut self, key_bytes: usize, value_bytes: usize) -> Option<usize> {
+        let PageLimits { items, whole, head, .. } = self.limits;
         let kept = if value_bytes > whole { head.min(value_bytes) } else { value_bytes };
         let fits = key_bytes.saturating_add(kept) <= self.bytes_left;
         let count = self.page.items.len();
@@ -71,22 +69,21 @@ impl Filling {
         (!self.page.more).then_some(kept)
     }
 
-    /// Adds a pair that there is room for.
+    /// Adds an admitted pair.
     pub(super) fn push(&mut self, item: Item) {
         self.bytes_left = self.bytes_left.saturating_sub(item.key.len() + item.value.len());
         self.page.items.push(item);
     }
 
-    /// Adds a copy of a pair that there is room for: its key, what is kept of its value, and how long that is as a whole.
+    /// Adds a copy of an admitted pair, given the kept prefix of its value and the full length.
     pub(super) fn copy(&mut self, key: &[u8], head: &[u8], length: usize) {
-        // No more than the rest of the page takes, if that is like this pair.
-        let pairs = self.measure.items - self.page.items.len();
+        // Allocate only enough for the rest of the page, assuming pairs of this size.
+        let pairs = self.limits.items - self.page.items.len();
         let rest = (key.len() + head.len()).saturating_mul(pairs).min(self.bytes_left);
         let (key, value) = (self.copies.copy(key, rest), self.copies.copy(head, rest));
         self.push(Item { key, value, length });
     }
 
-    /// What was added.
     pub(super) fn page(self) -> Page {
         self.page
     }

@@ -1,8 +1,8 @@
-//! Caches what point reads have found below the write buffer.
+//! Caches point reads of the engine underneath the write buffer.
 //!
-//! A lookup in the disk engine's block cache costs several times one in a hash table. This cache uses the table that is to
-//! take writes next, so it needs no memory budget of its own. It is emptied when it is full and whenever the engine below
-//! changes. Until then, the buffered writes hide what they replace.
+//! A block cache lookup costs several times as much as a hash table lookup. This cache borrows the next memtable, so
+//! it needs no memory budget of its own. It is cleared when full and whenever the underlying engine changes. Until
+//! then, buffered writes shadow stale entries.
 
 use super::Family;
 use super::memtable::Memtable;
@@ -13,13 +13,13 @@ const PAIR_BYTES: usize = 4 * 1024;
 #[derive(Default)]
 pub(super) struct ReadCache {
     table: Memtable,
-    /// Changes whenever the engine below may have.
+    /// Incremented whenever the underlying engine may have changed.
     generation: u64,
     /// Changes in progress that the buffered writes do not hide.
     suspended: usize,
 }
 
-/// Taken before a read of the engine below, to tell afterwards whether its result is still valid.
+/// The generation before a read, used to detect a stale result.
 #[derive(Clone, Copy)]
 pub(super) struct Ticket(u64);
 
@@ -30,11 +30,11 @@ impl ReadCache {
     }
 
     /// Whether a pair is worth caching.
-    pub(super) fn takes(family: Family, key: &[u8], value: Option<&[u8]>) -> bool {
+    pub(super) fn is_cacheable(family: Family, key: &[u8], value: Option<&[u8]>) -> bool {
         family == Family::Data && key.len() + value.map_or(0, <[u8]>::len) <= PAIR_BYTES
     }
 
-    /// Caches a result of [`Family::Data`] within `limit` bytes, unless the engine below has changed since the ticket.
+    /// Caches a result of [`Family::Data`] within `limit` bytes, unless the ticket is stale.
     pub(super) fn insert(
         &mut self,
         ticket: Ticket,
@@ -45,13 +45,13 @@ impl ReadCache {
         if ticket.0 != self.generation || self.suspended > 0 {
             return;
         }
-        if self.table.weight() >= limit {
+        if self.table.size() >= limit {
             self.table.clear();
         }
         self.table.set(Family::Data, key, value);
     }
 
-    /// Forgets everything, including the reads in progress.
+    /// Clears the cache and invalidates reads in progress.
     pub(super) fn invalidate(&mut self) {
         self.generation += 1;
         self.table.clear();
@@ -68,7 +68,7 @@ impl ReadCache {
         self.invalidate();
     }
 
-    /// Gives up the table, emptied.
+    /// Clears the table and takes it.
     pub(super) fn take_table(&mut self) -> Memtable {
         self.table.clear();
         std::mem::take(&mut self.table)

@@ -13,11 +13,14 @@ use bytes::Bytes;
 use super::{Family, View};
 use crate::types::{Error, Kind, Result};
 
-/// A part of an engine: keys of a family from `start` up to but without `end`.
-pub type Part = (Family, Range<Vec<u8>>);
+// Released name.
+pub use self::FamilyRange as Part;
 
-/// Parts that do not overlap.
-pub type Ranges = Vec<Part>;
+/// A half-open key range in one family.
+pub type FamilyRange = (Family, Range<Vec<u8>>);
+
+/// Disjoint key ranges.
+pub type Ranges = Vec<FamilyRange>;
 
 /// A sorted run of one family's pairs, outside an engine. Only an engine of the kind that made it can
 /// read it.
@@ -29,23 +32,22 @@ pub struct Run {
     pub content: Content,
 }
 
-/// Where the pairs of a run are.
+/// The storage of a run's pairs.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Content {
-    /// In a file, of a file-based engine.
+    /// A file, from a file-based engine.
     File {
-        /// The file. After an import it may have become one of the engine's own files under another
-        /// name: it may be removed, but never be written to again, not even to replace what it holds.
+        /// The file. An import may hard-link it into the engine, so it may be removed but never overwritten.
         path: PathBuf,
         /// The size of the file.
         bytes: u64,
     },
-    /// Here, of an engine in memory.
+    /// A buffer, from an in-memory engine.
     Memory(Bytes),
 }
 
 impl Run {
-    /// How many bytes it takes to keep or to send.
+    /// The encoded size.
     pub fn bytes(&self) -> u64 {
         match &self.content {
             Content::File { bytes, .. } => *bytes,
@@ -78,40 +80,40 @@ pub trait RunWriter: Send {
     fn finish(&mut self) -> Result<Option<Run>>;
 }
 
-/// Some pairs of one of the ranges that are walked over, ascending.
-pub(super) struct Stretch {
-    /// Which range, counted from 0.
+/// Consecutive pairs of one range, ascending.
+pub(super) struct Chunk {
+    /// The index of the range.
     #[cfg_attr(not(feature = "rocksdb"), expect(dead_code))]
     pub(super) range: usize,
     pub(super) family: Family,
     pub(super) pairs: Vec<(Bytes, Bytes)>,
 }
 
-/// Walks over ranges of a view, some pairs at a time. Ends after an error.
-pub(super) struct Walk {
+/// Iterates over ranges of a view in chunks. Ends after an error.
+pub(super) struct Chunks {
     view: Arc<dyn View>,
-    ranges: std::iter::Enumerate<std::vec::IntoIter<Part>>,
-    current: Option<(usize, Part)>,
+    ranges: std::iter::Enumerate<std::vec::IntoIter<FamilyRange>>,
+    current: Option<(usize, FamilyRange)>,
     bytes: usize,
 }
 
-impl Walk {
-    /// Each step takes about so many bytes of keys and values.
-    pub(super) fn new(view: Arc<dyn View>, ranges: Ranges, bytes: usize) -> Walk {
+impl Chunks {
+    /// Each chunk holds about `bytes` of keys and values.
+    pub(super) fn new(view: Arc<dyn View>, ranges: Ranges, bytes: usize) -> Chunks {
         let mut ranges = ranges.into_iter().enumerate();
         let current = ranges.next();
-        Walk { view, ranges, current, bytes }
+        Chunks { view, ranges, current, bytes }
     }
 
-    fn step(&mut self) -> Result<Option<Stretch>> {
+    fn step(&mut self) -> Result<Option<Chunk>> {
         while let Some((number, (family, range))) = &mut self.current {
-            // A pair takes more memory than its bytes: many small ones must not make a large step.
+            // Limit the count too, because each pair has a memory overhead.
             let items = self.bytes / 64 + 1;
             let pairs = self.view.scan(*family, range.clone(), false, items, self.bytes)?;
             if let Some((last, _)) = pairs.last() {
-                // The smallest key behind `last` is `last` with a zero byte.
+                // The smallest key after `last` is `last` with a zero byte.
                 range.start = [last.as_ref(), &[0]].concat();
-                return Ok(Some(Stretch { range: *number, family: *family, pairs }));
+                return Ok(Some(Chunk { range: *number, family: *family, pairs }));
             }
             self.current = self.ranges.next();
         }
@@ -119,10 +121,10 @@ impl Walk {
     }
 }
 
-impl Iterator for Walk {
-    type Item = Result<Stretch>;
+impl Iterator for Chunks {
+    type Item = Result<Chunk>;
 
-    fn next(&mut self) -> Option<Result<Stretch>> {
+    fn next(&mut self) -> Option<Result<Chunk>> {
         let step = self.step();
         if step.is_err() {
             self.current = None;
@@ -138,30 +140,29 @@ pub(super) struct Span {
     last: Vec<u8>,
 }
 
-/// Looks at the keys of one run, one after the other: they must ascend, and lie inside the ranges.
-pub(super) struct Inspection<'a> {
+/// Checks that the keys of one run ascend and are inside the ranges.
+pub(super) struct RunValidator<'a> {
     family: Family,
-    ranges: &'a [Part],
-    /// The range that the last key lay in.
+    ranges: &'a [FamilyRange],
+    /// The range that contained the previous key.
     inside: Option<&'a Range<Vec<u8>>>,
     first: Option<Vec<u8>>,
     last: Vec<u8>,
 }
 
-impl<'a> Inspection<'a> {
-    pub(super) fn new(family: Family, ranges: &'a [Part]) -> Inspection<'a> {
-        Inspection { family, ranges, inside: None, first: None, last: Vec::new() }
+impl<'a> RunValidator<'a> {
+    pub(super) fn new(family: Family, ranges: &'a [FamilyRange]) -> RunValidator<'a> {
+        RunValidator { family, ranges, inside: None, first: None, last: Vec::new() }
     }
 
-    /// Looks at the next key.
-    pub(super) fn key(&mut self, key: &[u8]) -> Result<()> {
+    pub(super) fn check_key(&mut self, key: &[u8]) -> Result<()> {
         if self.first.is_some() && key <= self.last.as_slice() {
             return Err(Error::new(Kind::Corruption, "sorted run has keys out of order"));
         }
-        let holds = |range: &Range<Vec<u8>>| *range.start <= *key && *key < *range.end;
-        if !self.inside.is_some_and(holds) {
+        let contains_key = |range: &Range<Vec<u8>>| *range.start <= *key && *key < *range.end;
+        if !self.inside.is_some_and(contains_key) {
             let mut ranges = self.ranges.iter().filter(|(family, _)| *family == self.family);
-            self.inside = ranges.find(|(_, range)| holds(range)).map(|(_, range)| range);
+            self.inside = ranges.find(|(_, range)| contains_key(range)).map(|(_, range)| range);
             if self.inside.is_none() {
                 return Err(Error::new(
                     Kind::Corruption,
@@ -177,15 +178,15 @@ impl<'a> Inspection<'a> {
         Ok(())
     }
 
-    /// After the last key.
-    pub(super) fn end(self) -> Result<Span> {
+    /// Returns the run's span. Fails if the run is empty.
+    pub(super) fn finish(self) -> Result<Span> {
         let empty = || Error::new(Kind::Corruption, "sorted run is empty");
         Ok(Span { family: self.family, first: self.first.ok_or_else(empty)?, last: self.last })
     }
 }
 
-/// Sees to it that no key lies in more than one run.
-pub(super) fn disjoint(mut spans: Vec<Span>) -> Result<()> {
+/// Checks that no two runs overlap.
+pub(super) fn check_disjoint(mut spans: Vec<Span>) -> Result<()> {
     spans.sort_by(|one, other| (one.family, &one.first).cmp(&(other.family, &other.first)));
     let overlap = |pair: &[Span]| matches!(pair, [one, other] if one.family == other.family && one.last >= other.first);
     match spans.windows(2).any(overlap) {
@@ -204,9 +205,9 @@ mod tests {
             (Family::Meta, b"x".to_vec()..b"y".to_vec()),
             (Family::Data, b"f".to_vec()..b"g".to_vec()),
         ];
-        let mut inspection = Inspection::new(family, &ranges);
-        keys.iter().try_for_each(|key| inspection.key(key.as_bytes()))?;
-        inspection.end()
+        let mut validator = RunValidator::new(family, &ranges);
+        keys.iter().try_for_each(|key| validator.check_key(key.as_bytes()))?;
+        validator.finish()
     }
 
     #[test]
@@ -235,9 +236,9 @@ mod tests {
         };
         let [data, meta] = [Family::Data, Family::Meta];
         let apart = [(data, ["f", "fa"]), (meta, ["x", "xa"]), (data, ["b", "f\0"])];
-        assert!(disjoint(spans(&apart[..2])).is_ok());
-        assert!(disjoint(spans(&apart)).is_err());
-        assert!(disjoint(spans(&[(data, ["ca", "cb"]), (data, ["b", "ca"])])).is_err());
-        assert!(disjoint(spans(&[(data, ["cb", "cc"]), (data, ["b", "ca"])])).is_ok());
+        assert!(check_disjoint(spans(&apart[..2])).is_ok());
+        assert!(check_disjoint(spans(&apart)).is_err());
+        assert!(check_disjoint(spans(&[(data, ["ca", "cb"]), (data, ["b", "ca"])])).is_err());
+        assert!(check_disjoint(spans(&[(data, ["cb", "cc"]), (data, ["b", "ca"])])).is_ok());
     }
 }

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::memtable::{Frozen, Memtable};
-use super::overlay::Covered;
-use super::{Batch, Engine, Family, Part, Ranges, Run, Runs, View};
+use super::overlay::OverlayView;
+use super::{Batch, Engine, Family, FamilyRange, Ranges, Run, Runs, View};
 use crate::types::{Error, Result};
 
 /// A view with the puts and deletes of a batch applied.
 pub fn overlaid(below: Arc<dyn View>, batch: &Batch) -> Arc<dyn View> {
     let mut changes = Memtable::default();
     changes.apply(batch);
-    Arc::new(Covered { tables: vec![Arc::new(changes.freeze())], below })
+    Arc::new(OverlayView { tables: vec![Arc::new(changes.freeze())], below })
 }
 
 /// An engine over a view. It supports reads, views and batches without range deletes.
@@ -45,9 +45,7 @@ impl Tables {
         if self.newest.is_empty() {
             return;
         }
-        while let Some(older) =
-            self.frozen.pop_if(|older| older.weight() <= 2 * self.newest.weight())
-        {
+        while let Some(older) = self.frozen.pop_if(|older| older.size() <= 2 * self.newest.size()) {
             self.newest.add_older(&older);
         }
         self.frozen.push(Arc::new(std::mem::take(&mut self.newest).freeze()));
@@ -94,7 +92,7 @@ impl Engine for ScratchEngine {
         let mut tables = self.tables.lock();
         tables.freeze();
         let tables = tables.frozen.iter().rev().cloned().collect();
-        Ok(Arc::new(Covered { tables, below: self.below.clone() }))
+        Ok(Arc::new(OverlayView { tables, below: self.below.clone() }))
     }
 
     fn flush(&self) -> Result<()> {
@@ -107,7 +105,7 @@ impl Engine for ScratchEngine {
 
     fn import_after(
         &self,
-        _: &[Part],
+        _: &[FamilyRange],
         _: &[Run],
         _: &Batch,
         _: &dyn Fn() -> Result<()>,
@@ -139,13 +137,8 @@ mod tests {
             }
             let [expected, found] = [&plain as &dyn Engine, &scratch].map(|engine| {
                 engine.write(&batch).unwrap();
-                let all = engine.view().unwrap().scan(
-                    Family::Data,
-                    vec![]..vec![255],
-                    false,
-                    999,
-                    1 << 20,
-                );
+                let view = engine.view().unwrap();
+                let all = view.scan(Family::Data, vec![]..vec![255], false, 999, 1 << 20);
                 (all.unwrap(), engine.get(Family::Data, &[(step % 101) as u8]).unwrap())
             });
             assert_eq!(found, expected);

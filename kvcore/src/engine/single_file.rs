@@ -16,41 +16,52 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::{Batch, Content, Engine, Family, MemoryEngine, Part, Ranges, Run, Runs, View, packed};
+use super::{
+    Batch, Content, Engine, Family, FamilyRange, MemoryEngine, Ranges, Run, Runs, View, packed,
+};
 use crate::types::os::create_private_dir;
 use crate::types::{Error, Kind, Result};
+
+// Released name.
+pub use self::SingleFileEngine as WholeEngine;
 
 const NAME: &str = "state";
 
 /// An engine that writes everything at each flush.
-pub struct WholeEngine {
+pub struct SingleFileEngine {
     dir: PathBuf,
-    now: RwLock<MemoryEngine>,
-    /// What is on disk.
+    current: RwLock<MemoryEngine>,
+    /// The state on disk.
     flushed: Mutex<Arc<dyn View>>,
-    /// Held by whoever writes it.
+    /// Serializes flushes and reopens.
     writer: Mutex<()>,
     failed: Mutex<Option<String>>,
 }
 
-impl WholeEngine {
+impl SingleFileEngine {
     /// Whether a directory has this engine's file, and no RocksDB database.
     pub fn is_in(dir: &Path) -> bool {
         dir.join(NAME).is_file() && !dir.join("CURRENT").exists()
     }
 
-    /// Opens what is in a directory, which is made if need be.
+    /// Opens the engine, creating the directory if needed.
     ///
     /// # Errors
-    /// `Corruption` for a file that is damaged; `StorageFull`, `Internal`.
-    pub fn open(dir: &Path) -> Result<WholeEngine> {
+    /// `Corruption` for a corrupt file; `StorageFull`, `Internal`.
+    pub fn open(dir: &Path) -> Result<SingleFileEngine> {
         if !dir.is_dir() {
             create_private_dir(dir).and_then(|()| sync(dir.parent().unwrap_or(dir)))?;
         }
-        let now = load(dir)?;
-        let flushed = Mutex::new(now.view()?);
-        let (dir, now) = (dir.to_owned(), RwLock::new(now));
-        Ok(WholeEngine { dir, now, flushed, writer: Mutex::default(), failed: Mutex::default() })
+        let current = load(dir)?;
+        let flushed = Mutex::new(current.view()?);
+        let (dir, current) = (dir.to_owned(), RwLock::new(current));
+        Ok(SingleFileEngine {
+            dir,
+            current,
+            flushed,
+            writer: Mutex::default(),
+            failed: Mutex::default(),
+        })
     }
 
     fn store(&self, view: &dyn View) -> Result<()> {
@@ -87,32 +98,32 @@ fn load(dir: &Path) -> Result<MemoryEngine> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(engine),
         Err(error) => return Err(Error::from(error).with("file", path.display())),
     };
-    let cut =
+    let truncated =
         || Error::new(Kind::Corruption, "state file is truncated").with("file", path.display());
     let mut batch = Batch::new();
     let mut rest = bytes.as_slice();
     for family in [Family::Data, Family::Meta] {
-        let (length, behind) = rest.split_first_chunk::<8>().ok_or_else(cut)?;
-        let length = usize::try_from(u64::from_le_bytes(*length)).map_err(|_| cut())?;
-        let (pack, behind) = behind.split_at_checked(length).ok_or_else(cut)?;
+        let (length, tail) = rest.split_first_chunk::<8>().ok_or_else(truncated)?;
+        let length = usize::try_from(u64::from_le_bytes(*length)).map_err(|_| truncated())?;
+        let (pack, tail) = tail.split_at_checked(length).ok_or_else(truncated)?;
         for (key, value) in packed::unpack(pack)? {
             batch.put(family, key, value);
         }
-        rest = behind;
+        rest = tail;
     }
     engine.write(&batch)?;
     Ok(engine)
 }
 
-impl fmt::Debug for WholeEngine {
+impl fmt::Debug for SingleFileEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WholeEngine").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("SingleFileEngine").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 
-impl Engine for WholeEngine {
+impl Engine for SingleFileEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
-        self.now.read().get(family, key)
+        self.current.read().get(family, key)
     }
 
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
@@ -121,7 +132,7 @@ impl Engine for WholeEngine {
 
     fn write(&self, batch: &Batch) -> Result<()> {
         self.failure().map_or(Ok(()), Err)?;
-        self.now.read().write(batch)
+        self.current.read().write(batch)
     }
 
     fn failure(&self) -> Option<Error> {
@@ -132,10 +143,10 @@ impl Engine for WholeEngine {
     }
 
     fn reopen(&self) -> Result<()> {
-        let _alone = self.writer.lock();
+        let _guard = self.writer.lock();
         let found = load(&self.dir)?;
         *self.flushed.lock() = found.view()?;
-        *self.now.write() = found;
+        *self.current.write() = found;
         *self.failed.lock() = None;
         Ok(())
     }
@@ -145,12 +156,12 @@ impl Engine for WholeEngine {
     }
 
     fn view(&self) -> Result<Arc<dyn View>> {
-        self.now.read().view()
+        self.current.read().view()
     }
 
     fn flush(&self) -> Result<()> {
         self.failure().map_or(Ok(()), Err)?;
-        let _alone = self.writer.lock();
+        let _guard = self.writer.lock();
         let view = self.view()?;
         if let Err(error) = self.store(view.as_ref()) {
             if error.kind() != Kind::StorageFull {
@@ -163,7 +174,7 @@ impl Engine for WholeEngine {
     }
 
     fn export(&self, view: Arc<dyn View>, ranges: Ranges, dir: &Path) -> Runs {
-        let (runs, dir) = (self.now.read().export(view, ranges, dir), dir.to_owned());
+        let (runs, dir) = (self.current.read().export(view, ranges, dir), dir.to_owned());
         Box::new(runs.enumerate().map(move |(number, run)| {
             let Run { family, content: Content::Memory(packed) } = run? else {
                 return Err(Error::internal("the in-memory engine unexpectedly exported a file"));
@@ -176,10 +187,10 @@ impl Engine for WholeEngine {
 
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
         self.failure().map_or(Ok(()), Err)?;
         let read = |run: &Run| {
@@ -198,11 +209,11 @@ impl Engine for WholeEngine {
             Ok(Run { family: run.family, content: Content::Memory(packed.into()) })
         };
         let runs = runs.iter().map(read).collect::<Result<Vec<_>>>()?;
-        self.now.read().import_after(ranges, &runs, last, sound)
+        self.current.read().import_after(ranges, &runs, last, on_validated)
     }
 
     fn approximate_bytes(&self, family: Family, range: std::ops::Range<Vec<u8>>) -> Result<u64> {
-        self.now.read().approximate_bytes(family, range)
+        self.current.read().approximate_bytes(family, range)
     }
 }
 
@@ -212,31 +223,26 @@ mod tests {
     use crate::engine::testing::conformance;
 
     #[test]
-    fn it_is_an_engine() {
-        let dir = tempfile::tempdir().unwrap();
-        let opened = std::sync::atomic::AtomicU32::new(0);
-        conformance::suite(|| {
-            let number = opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            Arc::new(WholeEngine::open(&dir.path().join(number.to_string())).unwrap())
-        });
+    fn passes_the_conformance_suite() {
+        conformance::suite_on_disk(|dir| Arc::new(SingleFileEngine::open(dir).unwrap()));
     }
 
     #[test]
     fn a_crash_falls_back_to_the_last_flush() {
         let dir = tempfile::tempdir().unwrap();
-        let put = |engine: &WholeEngine, value: &'static str| {
+        let put = |engine: &SingleFileEngine, value: &'static str| {
             let mut batch = Batch::new();
             batch.put(Family::Data, "key", value);
             batch.put(Family::Meta, "key", value);
             engine.write(&batch).unwrap();
         };
-        let engine = WholeEngine::open(dir.path()).unwrap();
+        let engine = SingleFileEngine::open(dir.path()).unwrap();
         put(&engine, "flushed");
         engine.flush().unwrap();
         put(&engine, "not");
         assert_eq!(engine.get(Family::Data, b"key").unwrap().unwrap(), "not");
         assert_eq!(engine.get_persisted(Family::Data, b"key").unwrap().unwrap(), "flushed");
-        for engine in [WholeEngine::open(dir.path()).unwrap(), engine] {
+        for engine in [SingleFileEngine::open(dir.path()).unwrap(), engine] {
             engine.reopen().unwrap();
             assert_eq!(engine.get(Family::Data, b"key").unwrap().unwrap(), "flushed");
             assert_eq!(engine.get(Family::Meta, b"key").unwrap().unwrap(), "flushed");

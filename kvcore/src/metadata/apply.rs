@@ -16,25 +16,25 @@ use crate::wal::Position;
 /// The state machine, for replaying the log of a stopped node.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn state_machine(engine: Arc<dyn Engine>) -> Box<dyn Apply> {
-    Box::new(Map::new(engine, Publisher::new().0))
+    Box::new(MetadataMachine::new(engine, Publisher::new().0))
 }
 
 /// The metadata group's state on this node.
-pub(super) struct Map {
+pub(super) struct MetadataMachine {
     engine: Arc<dyn Engine>,
     state: Arc<State>,
-    /// Whether it is stored in parts.
+    /// Whether the state is stored as separate records.
     in_parts: bool,
     publisher: Publisher,
 }
 
-impl Map {
-    pub(super) fn new(engine: Arc<dyn Engine>, publisher: Publisher) -> Map {
-        Map { engine, state: Arc::default(), in_parts: false, publisher }
+impl MetadataMachine {
+    pub(super) fn new(engine: Arc<dyn Engine>, publisher: Publisher) -> MetadataMachine {
+        MetadataMachine { engine, state: Arc::default(), in_parts: false, publisher }
     }
 }
 
-impl Apply for Map {
+impl Apply for MetadataMachine {
     fn load(&mut self) -> Result<()> {
         let (state, in_parts) = store::read(self.engine.view()?.as_ref())?;
         (self.state, self.in_parts) = (Arc::new(state), in_parts);
@@ -45,7 +45,7 @@ impl Apply for Map {
     fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
         let mut next = State::clone(&self.state);
         let decision = next.change(Change::decode(payload)?);
-        // Much that is asked changes nothing: it is so already.
+        // Many changes are no-ops.
         if next.epoch() != self.state.epoch() {
             self.in_parts = store::write(&next, self.in_parts.then_some(&self.state), batch)?;
             self.state = Arc::new(next);

@@ -1,27 +1,9 @@
 //! The latest scheduled backup, through which members take turns. From feature level 11 on.
 
-use serde::{Deserialize, Serialize};
-
 use super::change::Decision;
+use super::records::BackupAttempt;
 use super::state::{State, refused};
 use crate::types::{Kind, NodeId};
-
-/// The latest attempt at a scheduled backup.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupAttempt {
-    /// Counts from 1; 0 before the first.
-    pub number: u64,
-    /// The member that makes it.
-    pub node: NodeId,
-    /// When it began, in Unix milliseconds.
-    pub began_ms: u64,
-    /// Whether its result is outstanding.
-    pub running: bool,
-    /// Whether the attempt before it was interrupted.
-    pub repeated: bool,
-    /// Why the last one that ended has failed, if it has.
-    pub failure: Option<String>,
-}
 
 impl State {
     pub(super) fn begin_backup(&mut self, number: u64, node: NodeId, began_ms: u64) -> Decision {
@@ -34,14 +16,14 @@ impl State {
             failure = Some("because its member stopped, as did that of the one before".into());
         }
         self.backup = BackupAttempt { number, node, began_ms, running: true, repeated, failure };
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
     pub(super) fn end_backup(&mut self, number: u64, failure: Option<String>) -> Decision {
         if number == self.backup.number && self.backup.running {
             (self.backup.running, self.backup.failure) = (false, failure);
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }

@@ -2,12 +2,13 @@
 //!
 //! Both are sent between nodes, and commands are stored in logs, so variants and fields may only be
 //! appended.
+//!
+//! The `Found*` variants bootstrap ("found") a cluster, and `founder` is its first member. There are several
+//! because each new bootstrap setting needed a new variant. The `moves` module explains bound moves.
 
 use serde::{Deserialize, Serialize};
 
-use super::roles::Role;
-use super::scaling::SplitStep;
-use super::state::{Member, Move};
+use super::records::{Member, Move, Role, SplitStep};
 use crate::placement::Replica;
 use crate::types::access::AccessChange;
 use crate::types::config::{ClusterConfig, Retune};
@@ -15,12 +16,12 @@ use crate::types::key_groups::{Colocation, Stage};
 use crate::types::level::FeatureLevel;
 use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
-/// A member-to-be.
+/// A node that is joining the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewMember {
-    /// Who it is.
+    /// Its id.
     pub node: NodeId,
-    /// Where it is dialled.
+    /// Its advertised address.
     pub address: String,
     /// Its failure zone, if it has one.
     pub zone: Option<String>,
@@ -35,119 +36,117 @@ impl NewMember {
     }
 }
 
-/// One change to the map.
+/// A command that changes the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The first change of all: the cluster exists, with one member that holds everything.
+    /// Bootstraps the cluster at feature level 0, with one member that holds all partitions.
     Found {
         /// The cluster's new id.
         cluster: ClusterId,
-        /// What it is founded with.
+        /// Its fixed settings.
         config: ClusterConfig,
         /// Its first member.
         founder: NewMember,
     },
-    /// A node becomes a member.
+    /// Adds a member.
     Join {
         /// The node.
         member: NewMember,
-        /// The member whose place it takes: one that lost its data directory, at the same address.
+        /// A member at the same address that lost its data directory and is replaced.
         replaces: Option<NodeId>,
     },
-    /// A member is dialled elsewhere from now on.
+    /// Changes a member's address.
     Readdress {
         /// The member.
         node: NodeId,
         /// Its new address.
         address: String,
     },
-    /// A replica sets out.
+    /// Starts a replica move.
     BeginMove {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
-        /// The node that is to get a new replica.
+        /// The node that gets a new replica.
         add: Option<NodeId>,
-        /// The replica that is to go.
+        /// The replica to remove.
         remove: Option<ReplicaId>,
     },
-    /// A replica has arrived: its partition's group has the membership that the move asked for.
+    /// Completes a move, once the partition's group has the target membership.
     CommitMove {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
-        /// The move that is done.
+        /// The move.
         step: Move,
     },
-    /// A partition prefers another of its nodes as leader.
+    /// Sets a partition's preferred leader.
     Prefer {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
-        /// Which node.
+        /// One of its nodes.
         node: NodeId,
     },
-    /// A replica will not arrive: the node it was meant for is gone. Refused while the move is bound.
+    /// Aborts a move whose target node is gone. Refused between `Bind` and `Release`.
     AbortMove {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
-        /// The move that is given up.
+        /// The move.
         step: Move,
     },
-    /// Changes nothing: asks whether this is still how the map stands, before a group's membership is
-    /// made to follow it.
+    /// Checks that a placement is still current, before a group changes its membership. Changes nothing.
     Confirm {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
-        /// The move under way.
+        /// The move in progress.
         step: Option<Move>,
-        /// The replicas it is to have.
+        /// The target replica set.
         destined: Vec<Replica>,
     },
-    /// A replica has lost what it promised, because its disk is damaged: another one takes its place, on
-    /// the same node but under an id of its own.
+    /// Replaces a corrupt replica by one with a new id on the same node.
     Replace {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
-        /// The replica that is damaged.
+        /// The corrupt replica.
         replica: ReplicaId,
     },
-    /// A member is to leave: its replicas go to others, then it is removed.
+    /// Decommissions a member: its replicas are moved away, then it is removed.
     Leave {
         /// The member.
         node: NodeId,
     },
-    /// A member is one no longer, whatever it holds. Its id never comes back.
+    /// Removes a member, even if it holds replicas. Its id cannot rejoin.
     Remove {
         /// The member.
         node: NodeId,
     },
-    /// A member has been silent for so long that others are to take over what it holds; or it is back.
+    /// Marks an unresponsive member dead, so that its replicas are rebuilt elsewhere, or live again.
     Mark {
         /// The member.
         node: NodeId,
         /// Whether it counts as dead from now on.
         dead: bool,
     },
-    /// What may be changed of the cluster while it runs.
+    /// Changes the runtime settings.
     Tune {
-        /// What is to change.
+        /// The new values.
         change: Retune,
     },
-    /// A move is still in force, and is bound from now on: its partition's group may be made to follow it.
+    /// Checks that a move is current and binds it: the group may now apply it, so it cannot be aborted.
     Bind {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
         /// The move.
         step: Move,
-        /// The replicas the partition is to have.
+        /// The target replica set.
         destined: Vec<Replica>,
     },
-    /// A group has not followed its move, and nobody will have it do so before the move is bound anew.
+    /// Unbinds a move that the group has not applied, and will not apply until it is bound again.
     Release {
-        /// Of which partition.
+        /// The partition.
         partition: PartitionId,
-        /// Since when the move was bound that this is said of.
+        /// The epoch of the binding to release.
         bound: Epoch,
     },
-    /// `Found`, for a cluster that starts above level 0.
+    /// Bootstraps a cluster above feature level 0.
     FoundAt {
         /// The cluster's new id.
         cluster: ClusterId,
@@ -181,7 +180,7 @@ pub enum Change {
         /// Random bytes, which a new user keeps.
         session_key: [u8; 16],
     },
-    /// `FoundAt` for a cluster whose partitions split by themselves. This and the later variants need level 6.
+    /// Bootstraps a cluster with automatic splits. This and the later variants need level 6.
     FoundSplitting {
         /// The cluster's new id.
         cluster: ClusterId,
@@ -196,7 +195,7 @@ pub enum Change {
     Rescale {
         /// The new replication factor.
         replication_factor: Option<u8>,
-        /// Whether partitions split by themselves.
+        /// Whether partitions split automatically.
         auto_split: Option<bool>,
         /// The size above which they do.
         split_size: Option<u64>,
@@ -232,14 +231,14 @@ pub enum Change {
         /// Its next stage; `None` ends it.
         next: Option<Stage>,
     },
-    /// Sets a user's request rate. This and the later variants need level 10.
+    /// Sets a user's request rate quota. This and the later variants need level 10.
     RateQuota {
         /// The user.
         user: String,
         /// Operations per second on each node; `None` removes the quota.
         per_second: Option<u32>,
     },
-    /// Sets a prefix's size.
+    /// Sets a prefix's size quota.
     SizeQuota {
         /// The prefix.
         prefix: Vec<u8>,
@@ -268,7 +267,7 @@ pub enum Change {
         zone: Option<String>,
         /// Its share of the data, in thousandths.
         weight_milli: u32,
-        /// Whether its disk ends with its instance.
+        /// Whether its storage is lost when its instance terminates.
         ephemeral: bool,
     },
     /// Changes the role of an ephemeral member.
@@ -304,7 +303,7 @@ pub enum Change {
         /// Why it failed, if it did.
         failure: Option<String>,
     },
-    /// `FoundSplitting` with `partitions="auto"`. Needs level 13.
+    /// Bootstraps a cluster with automatic splits and `partitions="auto"`. Needs level 13.
     FoundAuto {
         /// The cluster's new id.
         cluster: ClusterId,
@@ -317,10 +316,10 @@ pub enum Change {
     },
 }
 
-/// What a change came to.
+/// The result of a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// It is so.
+    /// The change is in effect.
     Done,
     /// The node is a member, and this is its replica of the metadata group.
     Joined {

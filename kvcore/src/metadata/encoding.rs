@@ -6,14 +6,14 @@ use serde::de::DeserializeOwned;
 
 use super::change::{Change, Decision};
 use super::policy::Policy;
-use super::scaling::Scale;
+use super::records::Scale;
 use super::state::State;
 use crate::types::{Error, Kind, Result, level};
 
-/// The first byte of what is written here.
+/// The format version, written as the first byte.
 pub(super) const FORMAT: u8 = 3;
-/// The oldest that is read: it lacks the last variants of a change, and the last field of a map.
-const OLDEST: u8 = 2;
+/// The oldest readable format. It lacks the later `Change` variants and `State::bound`.
+const OLDEST_FORMAT: u8 = 2;
 
 /// The first byte of a state above level 0. The level follows, then the state.
 const WITH_LEVEL: u8 = 4;
@@ -21,7 +21,7 @@ const WITH_LEVEL: u8 = 4;
 macro_rules! coded {
     ($($name:ident),*) => {$(
         impl $name {
-            /// As bytes, for a log or another node.
+            /// Encodes the value for the log or for another node.
             ///
             /// # Errors
             /// `Internal` if it cannot be encoded.
@@ -29,10 +29,10 @@ macro_rules! coded {
                 encode(self, vec![FORMAT])
             }
 
-            /// From bytes.
+            /// Decodes a value.
             ///
             /// # Errors
-            /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
+            /// `Corruption` for malformed bytes, `Unsupported` for a newer format.
             pub fn decode(bytes: &[u8]) -> Result<$name> {
                 parse(bytes, &[])
             }
@@ -41,51 +41,40 @@ macro_rules! coded {
 }
 
 impl State {
-    /// As bytes, in the format of its feature level.
+    /// Encodes the state in the format of its feature level.
     ///
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes> {
-        if self.level >= level::QUOTAS {
-            let earlier = (self, &*self.policy, &self.scale, &self.key_groups);
-            let all = (earlier, &*self.quotas, self.last_backup_ms);
-            let header = vec![WITH_LEVEL, self.level, FORMAT];
-            return match self.level {
-                level::AUTO_PLACEMENT.. => encode(
-                    &(all, &self.ephemeral, &self.backup, self.scale.auto_partitions),
-                    header,
-                ),
-                level::DEPLOYS.. => encode(&(all, &self.ephemeral, &self.backup), header),
-                _ => encode(&all, header),
-            };
+        let header =
+            if self.level == 0 { vec![FORMAT] } else { vec![WITH_LEVEL, self.level, FORMAT] };
+        // Each level appends fields to the format before it.
+        let with_policy = (self, &*self.policy);
+        let with_scale = (with_policy, &self.scale);
+        let with_key_groups = (with_scale, &self.key_groups);
+        let with_quotas = (with_key_groups, &*self.quotas, self.last_backup_ms);
+        let with_deploys = (with_quotas, &self.ephemeral, &self.backup);
+        match self.level {
+            level::AUTO_PLACEMENT.. => encode(&(with_deploys, self.scale.auto_partitions), header),
+            level::DEPLOYS.. => encode(&with_deploys, header),
+            level::QUOTAS.. => encode(&with_quotas, header),
+            level::KEY_GROUPS.. => encode(&with_key_groups, header),
+            level::SCALING.. => encode(&with_scale, header),
+            level::ACCESS_CONTROL.. => encode(&with_policy, header),
+            _ => encode(self, header),
         }
-        if self.level >= level::KEY_GROUPS {
-            let all = (self, &*self.policy, &self.scale, &self.key_groups);
-            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        if self.level >= level::SCALING {
-            let all = (self, &*self.policy, &self.scale);
-            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        if self.level >= level::ACCESS_CONTROL {
-            return encode(&(self, &*self.policy), vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        encode(
-            self,
-            if self.level == 0 { vec![FORMAT] } else { vec![WITH_LEVEL, self.level, FORMAT] },
-        )
     }
 
-    /// From bytes.
+    /// Decodes a state.
     ///
     /// # Errors
-    /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
+    /// `Corruption` for malformed bytes, `Unsupported` for a newer format.
     pub fn decode(bytes: &[u8]) -> Result<State> {
         let (level, bytes) = match bytes {
             [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
             _ => (0, bytes),
         };
-        // The oldest format has no bound moves: an empty map at the end.
+        // The oldest format lacks `State::bound`; the trailing 0 supplies an empty map.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
                 let (all, auto_partitions) = match level >= level::AUTO_PLACEMENT {
@@ -129,11 +118,11 @@ pub(super) fn encode(value: &impl Serialize, header: Vec<u8>) -> Result<Bytes> {
         .map_err(|error| Error::internal("metadata cannot be encoded").because(error))
 }
 
-/// Reads what `encode` wrote; if it is of the oldest format, with `rest` behind it, which that lacks.
+/// The inverse of `encode`. `rest` supplies the trailing fields that the oldest format lacks.
 pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
     let parsed = match bytes.split_first() {
         Some((&FORMAT, bytes)) => postcard::from_bytes(bytes),
-        Some((&OLDEST, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),
+        Some((&OLDEST_FORMAT, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),
         other => {
             return Err(Error::new(
                 Kind::Unsupported,

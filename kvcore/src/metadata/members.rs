@@ -2,7 +2,7 @@
 //! dead. The id of a removed node is never accepted again.
 
 use super::change::{Decision, NewMember};
-use super::roles::Role;
+use super::records::Role;
 use super::state::{State, refused};
 use crate::types::level::FeatureLevel;
 use crate::types::{Kind, NodeId};
@@ -17,7 +17,7 @@ impl State {
         if level < self.level {
             return refused(Kind::Unavailable, "the feature level was raised during the join");
         }
-        if !self.founded() {
+        if !self.is_bootstrapped() {
             return refused(Kind::Unavailable, "the cluster has not been bootstrapped yet");
         }
         if self.removed.contains(&member.node) {
@@ -27,27 +27,27 @@ impl State {
             );
         }
         if let Some(known) = self.members.get_mut(&member.node) {
-            // Asked again, since the first answer was lost: the same answer.
+            // A retry after a lost response gets the same result.
             let metadata = known.metadata;
             if known.address != member.address {
                 known.address = member.address;
-                self.advance();
+                self.bump_epoch();
             }
             return Decision::Joined { metadata };
         }
-        if let Some(gone) = replaces.and_then(|gone| self.members.get(&gone)) {
-            if gone.address != member.address {
+        if let Some(replaced) = replaces.and_then(|replaced| self.members.get(&replaced)) {
+            if replaced.address != member.address {
                 return refused(
                     Kind::Unavailable,
                     "the member to be replaced has changed its address",
                 );
             }
-            let gone = gone.node;
-            self.expel(gone);
+            let replaced = replaced.node;
+            self.remove_member(replaced);
         }
-        let metadata = self.issue();
+        let metadata = self.allocate_id();
         self.members.insert(member.node, member.into_member(metadata));
-        self.advance();
+        self.bump_epoch();
         Decision::Joined { metadata }
     }
 
@@ -72,24 +72,24 @@ impl State {
         weight_milli: u32,
         ephemeral: bool,
     ) -> Decision {
-        let Some(member) = self.members.get_mut(&node) else { return self.gone(node) };
+        let Some(member) = self.members.get_mut(&node) else { return self.non_member_result(node) };
         (member.zone, member.weight_milli) = (zone, weight_milli);
         if ephemeral {
             self.ephemeral.roles.entry(node).or_insert(Role::Storing);
         } else {
             self.ephemeral.roles.remove(&node);
         }
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
-    pub(super) fn raise(&mut self, level: FeatureLevel, prepared: &[NodeId]) -> Decision {
+    pub(super) fn raise_level(&mut self, level: FeatureLevel, prepared: &[NodeId]) -> Decision {
         if level > self.level {
             if !self.members.keys().all(|node| prepared.contains(node)) {
                 return refused(Kind::Unavailable, "a node joined during finalization");
             }
             self.level = level;
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
@@ -100,25 +100,25 @@ impl State {
             Some(member) if member.address == address => Decision::Done,
             Some(member) => {
                 member.address = address;
-                self.advance();
+                self.bump_epoch();
                 Decision::Done
             }
         }
     }
 
     pub(super) fn leave(&mut self, node: NodeId) -> Decision {
-        let others = self.members.values().any(|member| member.node != node && member.stays());
+        let others = self.members.values().any(|member| member.node != node && member.is_active());
         match self.members.get_mut(&node) {
-            None => self.gone(node),
+            None => self.non_member_result(node),
             Some(member) if member.leaving => Decision::Done,
             Some(_) if !others => refused(
                 Kind::InvalidArgument,
                 "no other member can take over this node's replicas; add a node first",
             ),
             Some(member) => {
-                // What is on its way to it arrives first: its group may have let it in by now, and would lack it.
+                // Incoming moves finish first: their groups may already count the new replica as a voter.
                 member.leaving = true;
-                self.advance();
+                self.bump_epoch();
                 Decision::Done
             }
         }
@@ -132,13 +132,13 @@ impl State {
             );
         };
         if std::mem::take(&mut member.leaving) {
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
 
     pub(super) fn remove_empty(&mut self, node: NodeId) -> Decision {
-        if self.stays(node) || self.holds(node) {
+        if self.is_active(node) || self.holds(node) {
             return refused(Kind::Unavailable, "the member is in use again");
         }
         self.remove(node)
@@ -146,51 +146,52 @@ impl State {
 
     pub(super) fn remove(&mut self, node: NodeId) -> Decision {
         if !self.members.contains_key(&node) {
-            return self.gone(node);
+            return self.non_member_result(node);
         }
         if self.members.len() == 1 {
             return refused(Kind::InvalidArgument, "the last member cannot be removed");
         }
-        self.expel(node);
-        self.advance();
+        self.remove_member(node);
+        self.bump_epoch();
         Decision::Done
     }
 
-    pub(super) fn mark(&mut self, node: NodeId, dead: bool) -> Decision {
+    pub(super) fn set_dead(&mut self, node: NodeId, dead: bool) -> Decision {
         match self.members.get_mut(&node) {
-            None => self.gone(node),
+            None => self.non_member_result(node),
             Some(member) if member.dead == dead => Decision::Done,
             Some(member) => {
                 member.dead = dead;
                 if dead {
                     self.replace_elsewhere(node);
                 }
-                self.advance();
+                self.bump_epoch();
                 Decision::Done
             }
         }
     }
 
-    /// What was to take the place of damaged replicas on a node will not come, and these have no way back:
-    /// they leave their groups, and other nodes get some.
+    /// Turns the rebuilds of corrupt replicas on a node into removals, since they can neither finish nor be
+    /// aborted. Other nodes get the replacements.
     fn replace_elsewhere(&mut self, node: NodeId) {
-        let stuck = self.moves.values_mut().filter(|step| step.lost && step.leads_to(node));
+        let stuck = self.moves.values_mut().filter(|step| step.lost && step.adds_replica_on(node));
         stuck.for_each(|step| step.add = None);
     }
 
-    /// Forgets a member for ever. Its replicas stay in the table until moves have replaced them; so do the moves
-    /// to it that are bound, until their groups have followed them or say that they have not.
-    fn expel(&mut self, node: NodeId) {
+    /// Removes a member permanently. Its replicas stay in the table until moves replace them. Moves to it are
+    /// dropped, unless their groups may already have applied them (see `State::bound`).
+    fn remove_member(&mut self, node: NodeId) {
         self.members.remove(&node);
         let bound = &self.bound;
-        self.moves.retain(|partition, step| bound.contains_key(partition) || !step.leads_to(node));
+        self.moves
+            .retain(|partition, step| bound.contains_key(partition) || !step.adds_replica_on(node));
         self.replace_elsewhere(node);
         self.removed.insert(node);
         self.drop_role(node);
     }
 
-    /// What is asked of one that is no member: it may have been done before, and the answer was lost.
-    fn gone(&self, node: NodeId) -> Decision {
+    /// The result of a change to a non-member. For a removed node it may be a retry, so it succeeds.
+    fn non_member_result(&self, node: NodeId) -> Decision {
         match self.removed.contains(&node) {
             true => Decision::Done,
             false => refused(Kind::NotFound, "no such member"),

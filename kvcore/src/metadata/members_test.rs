@@ -1,11 +1,13 @@
 use super::*;
 use crate::metadata::change::Change;
-use crate::metadata::state::tests::{P, add, founded, is_refused, join, member, tripled};
+use crate::metadata::state::tests::{
+    P, add, begin_add, bootstrapped, is_refused, join, member, three_replicas,
+};
 use crate::types::config::Retune;
 
 #[test]
-fn joining_twice_gives_the_same_answer() {
-    let mut state = founded();
+fn join_is_idempotent() {
+    let mut state = bootstrapped();
     let first = join(&mut state, 2);
     let epoch = state.epoch();
     assert_eq!(join(&mut state, 2), first);
@@ -14,10 +16,10 @@ fn joining_twice_gives_the_same_answer() {
 }
 
 #[test]
-fn a_member_that_is_replaced_takes_its_moves_along() {
-    let mut state = founded();
+fn replacing_a_member_drops_its_moves() {
+    let mut state = bootstrapped();
     join(&mut state, 2);
-    state.change(Change::BeginMove { partition: P, add: Some(NodeId(2)), remove: None });
+    state.change(begin_add(2));
     let elsewhere = Change::Join { member: member(3), replaces: Some(NodeId(2)) };
     assert!(is_refused(state.change(elsewhere), Kind::Unavailable));
     let address = member(2).address;
@@ -33,16 +35,16 @@ fn a_member_that_is_replaced_takes_its_moves_along() {
 }
 
 #[test]
-fn who_leaves_gets_nothing_more_and_holds_what_it_has_until_it_is_moved() {
-    let mut state = tripled();
+fn a_leaving_member_gets_no_new_replicas_and_keeps_its_own_until_moved() {
+    let mut state = three_replicas();
     join(&mut state, 4);
-    state.change(Change::BeginMove { partition: P, add: Some(NodeId(4)), remove: None });
+    state.change(begin_add(4));
     assert_eq!(state.change(Change::Leave { node: NodeId(4) }), Decision::Done);
-    // Its group may have let it in by now: it would be a vote that is gone.
-    let step = *state.moves.get(&P).expect("what is on its way to it arrives");
+    // The group may already count the new replica as a voter.
+    let step = *state.moves.get(&P).expect("the incoming move is kept");
     assert_eq!(state.change(Change::CommitMove { partition: P, step }), Decision::Done);
-    assert!(state.hosted(P, NodeId(4)).is_some(), "and is moved on from there");
-    let begin = Change::BeginMove { partition: P, add: Some(NodeId(4)), remove: None };
+    assert!(state.hosted(P, NodeId(4)).is_some(), "hosted until the next move");
+    let begin = begin_add(4);
     assert!(is_refused(state.change(begin), Kind::NotFound));
     assert_eq!(state.change(Change::Leave { node: NodeId(3) }), Decision::Done);
     let epoch = state.epoch();
@@ -55,8 +57,8 @@ fn who_leaves_gets_nothing_more_and_holds_what_it_has_until_it_is_moved() {
 }
 
 #[test]
-fn the_last_who_stays_cannot_leave_or_be_removed() {
-    let mut state = founded();
+fn the_last_member_cannot_leave_or_be_removed() {
+    let mut state = bootstrapped();
     assert!(is_refused(state.change(Change::Leave { node: NodeId(1) }), Kind::InvalidArgument));
     assert!(is_refused(state.change(Change::Remove { node: NodeId(1) }), Kind::InvalidArgument));
     join(&mut state, 2);
@@ -65,8 +67,8 @@ fn the_last_who_stays_cannot_leave_or_be_removed() {
 }
 
 #[test]
-fn who_was_removed_never_comes_back() {
-    let mut state = tripled();
+fn a_removed_node_cannot_rejoin() {
+    let mut state = three_replicas();
     assert_eq!(state.change(Change::Remove { node: NodeId(2) }), Decision::Done);
     let after = state.clone();
     assert_eq!(state.change(Change::Remove { node: NodeId(2) }), Decision::Done);
@@ -75,43 +77,43 @@ fn who_was_removed_never_comes_back() {
     let back = Change::Join { member: member(2), replaces: None };
     assert!(is_refused(state.change(back), Kind::InvalidArgument));
     assert!(is_refused(state.change(Change::Remove { node: NodeId(9) }), Kind::NotFound));
-    // What it held is replaced by and by.
+    // Its replicas are replaced later.
     assert_eq!(state.table.assignment(P).unwrap().replicas.len(), 3);
-    assert_eq!(state.sound(P), 2);
+    assert_eq!(state.live_replicas(P), 2);
 }
 
 #[test]
-fn a_death_makes_no_group_smaller() {
-    let mut state = tripled();
+fn a_dead_member_does_not_lower_the_replication_factor() {
+    let mut state = three_replicas();
     assert_eq!(state.change(Change::Mark { node: NodeId(2), dead: true }), Decision::Done);
-    assert_eq!((state.replication_factor(), state.sound(P)), (3, 2));
+    assert_eq!((state.replication_factor(), state.live_replicas(P)), (3, 2));
     assert_eq!(state.weighted().len(), 2);
     let epoch = state.epoch();
     state.change(Change::Mark { node: NodeId(2), dead: true });
     assert_eq!(state.epoch(), epoch);
     state.change(Change::Mark { node: NodeId(2), dead: false });
-    assert_eq!((state.sound(P), state.weighted().len()), (3, 3));
+    assert_eq!((state.live_replicas(P), state.weighted().len()), (3, 3));
     add(&mut state, 4);
-    assert_eq!(state.sound(P), 4);
+    assert_eq!(state.live_replicas(P), 4);
 }
 
 #[test]
-fn a_damaged_replica_on_a_node_that_dies_leaves_its_group() {
-    let mut state = tripled();
-    let damaged = state.hosted(P, NodeId(2)).unwrap();
-    state.change(Change::Replace { partition: P, replica: damaged });
+fn a_corrupt_replica_on_a_dead_node_is_removed() {
+    let mut state = three_replicas();
+    let corrupt = state.hosted(P, NodeId(2)).unwrap();
+    state.change(Change::Replace { partition: P, replica: corrupt });
     assert_eq!(state.change(Change::Mark { node: NodeId(2), dead: true }), Decision::Done);
     let step = state.moves[&P];
-    assert_eq!((step.add, step.remove.map(|replica| replica.id)), (None, Some(damaged)));
-    assert_eq!(state.hosted(P, NodeId(2)), None, "not even for a moment");
+    assert_eq!((step.add, step.remove.map(|replica| replica.id)), (None, Some(corrupt)));
+    assert_eq!(state.hosted(P, NodeId(2)), None, "not hosted during the move");
     assert_eq!(state.change(Change::CommitMove { partition: P, step }), Decision::Done);
-    assert_eq!(state.hosted(P, NodeId(2)), None, "it must not come back without what it promised");
-    assert_eq!(state.sound(P), 2);
+    assert_eq!(state.hosted(P, NodeId(2)), None, "a corrupt replica must not restart");
+    assert_eq!(state.live_replicas(P), 2);
 }
 
 #[test]
-fn what_may_be_tuned_is_checked() {
-    let mut state = founded();
+fn tuning_is_validated() {
+    let mut state = bootstrapped();
     let tune = |change| Change::Tune { change };
     let pause = Retune { paused: Some(true), ..Retune::default() };
     assert_eq!(state.change(tune(pause)), Decision::Done);

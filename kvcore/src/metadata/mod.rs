@@ -4,7 +4,7 @@
 //! five are voters, the rest are learners.
 //!
 //! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
-//!   and splits in progress) and its transitions.
+//!   and splits in progress) and its transitions. `records` defines its parts.
 //! - `roles`: ephemeral members and spares; `backups`: the latest scheduled backup.
 //! - `key_groups`: the rules that place related keys together.
 //! - `quotas`: limits on request rates and sizes, and the time of the last backup.
@@ -25,6 +25,7 @@ mod members;
 mod moves;
 mod policy;
 mod quotas;
+mod records;
 mod replica;
 mod roles;
 mod scaling;
@@ -34,14 +35,12 @@ mod watch;
 
 #[cfg(feature = "rocksdb")]
 pub(crate) use apply::state_machine;
-pub use backups::BackupAttempt;
 pub use change::{Change, Decision, NewMember};
-pub use key_groups::KeyGroups;
 pub use policy::{Policy, Rights};
-pub use quotas::Quotas;
+pub use records::{
+    BackupAttempt, Ephemeral, KeyGroups, Member, Move, Quotas, Role, Scale, Split, SplitStep,
+};
 pub use replica::{Metadata, MetadataOptions};
-pub use roles::{Ephemeral, Role};
-pub use scaling::{Scale, Split, SplitStep};
-pub use state::{Member, Move, State};
+pub use state::State;
 pub use store::{stored, write as write_state};
 pub use watch::Watch;

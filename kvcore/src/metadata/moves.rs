@@ -1,12 +1,17 @@
 //! Replica moves and preferred leaders in the cluster metadata.
+//!
+//! Before a partition's leader changes its Raft voters, it *binds* the move, like the prepare step of two-phase
+//! commit. A bound move cannot be aborted, because the group may already have applied it. The leader then either
+//! commits it, or releases it if the voters are unchanged.
 
 use super::change::Decision;
-use super::state::{Member, Move, State, refused};
+use super::records::{Member, Move};
+use super::state::{State, refused};
 use crate::placement::Replica;
 use crate::types::{Epoch, Kind, NodeId, PartitionId, ReplicaId};
 
 impl State {
-    pub(super) fn begin(
+    pub(super) fn begin_move(
         &mut self,
         partition: PartitionId,
         add: Option<NodeId>,
@@ -20,7 +25,7 @@ impl State {
             return refused(Kind::NotFound, "no such partition");
         };
         if self.moves.contains_key(&partition) {
-            return refused(Kind::Unavailable, "the partition has a move in progress; retry later");
+            return moving();
         }
         let held = |node: NodeId| assignment.replicas.iter().any(|replica| replica.node == node);
         let leaving = match remove {
@@ -31,7 +36,7 @@ impl State {
             },
         };
         match add {
-            Some(node) if !self.members.get(&node).is_some_and(Member::stays) => {
+            Some(node) if !self.members.get(&node).is_some_and(Member::is_active) => {
                 return refused(Kind::NotFound, "the target node is leaving, dead or not a member");
             }
             Some(node) if held(node) => {
@@ -45,15 +50,15 @@ impl State {
             }
             _ => {}
         }
-        let add = add.map(|node| Replica { id: self.issue(), node });
+        let add = add.map(|node| Replica { id: self.allocate_id(), node });
         self.moves.insert(partition, Move { add, remove: leaving, lost: false });
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
-    pub(super) fn commit(&mut self, partition: PartitionId, step: Move) -> Decision {
+    pub(super) fn commit_move(&mut self, partition: PartitionId, step: Move) -> Decision {
         if self.moves.get(&partition) != Some(&step) {
-            // It was committed before, by a leader that did not live to hear of it.
+            // Already committed by a leader that failed before it got the result.
             return Decision::Done;
         }
         self.moves.remove(&partition);
@@ -68,13 +73,13 @@ impl State {
                 assignment.preferred = destination.or(stays);
             }
         }
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
-    pub(super) fn abort(&mut self, partition: PartitionId, step: Move) -> Decision {
+    pub(super) fn abort_move(&mut self, partition: PartitionId, step: Move) -> Decision {
         if step.lost {
-            // What it replaces is damaged, and by now deleted.
+            // The old replica is corrupt and already deleted.
             return refused(
                 Kind::InvalidArgument,
                 "cannot abort the replacement of a corrupt replica",
@@ -85,45 +90,42 @@ impl State {
                 return refused(Kind::Unavailable, "the group may already have applied the move");
             }
             self.moves.remove(&partition);
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
 
-    pub(super) fn replace(&mut self, partition: PartitionId, damaged: ReplicaId) -> Decision {
+    pub(super) fn replace(&mut self, partition: PartitionId, corrupt: ReplicaId) -> Decision {
         if self.is_splitting(partition) {
             return splitting();
         }
         if let Some(step) = self.moves.get(&partition).copied() {
-            let Some(coming) = step.add.filter(|coming| coming.id == damaged) else {
-                return refused(
-                    Kind::Unavailable,
-                    "the partition has a move in progress; retry later",
-                );
+            let Some(incoming) = step.add.filter(|incoming| incoming.id == corrupt) else {
+                return moving();
             };
-            // It may have a vote by now, which must not be forgotten. Damaged or not, the others can make the
-            // move or release it; then it is replaced like any other.
+            // It may already be a voter. The other replicas can still commit or release the move; after
+            // that it is replaced as usual.
             if self.bound.contains_key(&partition) {
                 return refused(Kind::Unavailable, "the group may already have applied the move");
             }
-            let add = Some(Replica { id: self.issue(), ..coming });
+            let add = Some(Replica { id: self.allocate_id(), ..incoming });
             self.moves.insert(partition, Move { add, ..step });
-            self.advance();
+            self.bump_epoch();
             return Decision::Done;
         }
         let Some(assignment) = self.table.assignment(partition) else {
             return refused(Kind::NotFound, "no such partition");
         };
-        let Some(leaving) = assignment.replicas.iter().find(|replica| replica.id == damaged) else {
-            // It was replaced before; the answer was lost.
+        let Some(leaving) = assignment.replicas.iter().find(|replica| replica.id == corrupt) else {
+            // A retry: already replaced.
             return Decision::Done;
         };
-        let others = assignment.replicas.iter().filter(|replica| replica.id != damaged);
+        let others = assignment.replicas.iter().filter(|replica| replica.id != corrupt);
         let alive = |replica: &&Replica| self.members.get(&replica.node).is_some_and(|m| !m.dead);
         if assignment.replicas.len() < 2 {
             return refused(Kind::InvalidArgument, "cannot rebuild the partition's only replica");
         }
-        // The change could not be agreed on, and what is left of the damaged one would be deleted.
+        // The membership change could not commit, and the corrupt replica's remaining data would be deleted.
         if others.filter(alive).count() * 2 <= assignment.replicas.len() {
             return refused(
                 Kind::InvalidArgument,
@@ -131,9 +133,9 @@ impl State {
             );
         }
         let (remove, node) = (Some(*leaving), leaving.node);
-        let add = Some(Replica { id: self.issue(), node });
+        let add = Some(Replica { id: self.allocate_id(), node });
         self.moves.insert(partition, Move { add, remove, lost: true });
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
@@ -141,9 +143,10 @@ impl State {
         &self,
         partition: PartitionId,
         step: Option<Move>,
-        destined: &[Replica],
+        target: &[Replica],
     ) -> Decision {
-        if self.moves.get(&partition).copied() == step && self.destined(partition) == destined {
+        if self.moves.get(&partition).copied() == step && self.target_replicas(partition) == target
+        {
             return Decision::Done;
         }
         refused(Kind::Unavailable, "the cluster metadata changed concurrently")
@@ -153,16 +156,16 @@ impl State {
         &mut self,
         partition: PartitionId,
         step: Move,
-        destined: &[Replica],
+        target: &[Replica],
     ) -> Decision {
-        let stranger = |coming: Replica| !self.members.contains_key(&coming.node);
-        if !self.bound.contains_key(&partition) && step.add.is_some_and(stranger) {
+        let is_non_member = |incoming: Replica| !self.members.contains_key(&incoming.node);
+        if !self.bound.contains_key(&partition) && step.add.is_some_and(is_non_member) {
             return refused(Kind::Unavailable, "the target node of the move is not a member");
         }
-        let confirmed = self.confirm(partition, Some(step), destined);
+        let confirmed = self.confirm(partition, Some(step), target);
         if confirmed == Decision::Done {
-            self.advance();
-            // Always anew: what somebody says late of the time before does not hold for this one.
+            self.bump_epoch();
+            // Always a new epoch, so that a delayed `Release` of an earlier binding has no effect.
             self.bound.insert(partition, self.epoch());
         }
         confirmed
@@ -171,7 +174,7 @@ impl State {
     pub(super) fn release(&mut self, partition: PartitionId, bound: Epoch) -> Decision {
         if self.bound.get(&partition) == Some(&bound) {
             self.bound.remove(&partition);
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
@@ -186,10 +189,14 @@ impl State {
         }
         if assignment.preferred != Some(node) {
             assignment.preferred = Some(node);
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
+}
+
+fn moving() -> Decision {
+    refused(Kind::Unavailable, "the partition has a move in progress; retry later")
 }
 
 fn splitting() -> Decision {

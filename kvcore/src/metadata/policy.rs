@@ -17,7 +17,7 @@ use crate::types::{Error, Kind, Result, limits};
 /// Below feature level 6 the policy is rewritten with every change of the metadata.
 const MAX_BYTES: usize = 512 * 1024;
 
-/// Who may do what.
+/// The users, roles and tokens of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     users: BTreeMap<String, User>,
@@ -40,12 +40,9 @@ struct Token {
 
 impl Default for Policy {
     fn default() -> Policy {
+        let root = User { roles: [ADMIN_ROLE.into()].into(), session_key: None };
         Policy {
-            users: [(
-                ROOT_USER.into(),
-                User { roles: [ADMIN_ROLE.into()].into(), session_key: None },
-            )]
-            .into(),
+            users: [(ROOT_USER.into(), root)].into(),
             roles: [(ADMIN_ROLE.into(), [(Vec::new(), Permission::ReadWrite)].into())].into(),
             tokens: BTreeMap::new(),
         }
@@ -81,7 +78,7 @@ impl Rights<'_> {
     }
 
     /// Maps a retry session that the user chose to the one that partitions store. The key is secret, so no user can
-    /// aim at another's session.
+    /// collide with another's session on purpose.
     pub fn session(&self, chosen: u64) -> u64 {
         let Some(key) = self.user.session_key.filter(|_| chosen != 0) else { return chosen };
         let mut hash = Context::new(&SHA256);
@@ -255,8 +252,7 @@ impl Policy {
 
 fn check_custom(name: &str, built_in: &[&str]) -> Result<()> {
     if built_in.contains(&name) {
-        return Err(Error::new(
-            Kind::InvalidArgument,
+        return Err(Error::invalid_argument(
             "this name is built in and cannot be changed; choose another",
         )
         .with("name", name));

@@ -3,25 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::change::Decision;
+use super::records::Quotas;
 use super::state::{State, refused};
 use crate::types::{Error, Kind, Result, level};
 
 /// These keep the metadata small, and bound the cost of checking a write.
-const USERS: usize = 256;
-const PREFIXES: usize = 64;
+const MAX_USERS: usize = 256;
+const MAX_PREFIXES: usize = 64;
 const PREFIX_BYTES: usize = 256;
-
-/// All quotas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quotas {
-    /// Operations per second on each node, by user.
-    pub rates: BTreeMap<String, u32>,
-    /// Bytes of keys and values, by prefix.
-    pub sizes: BTreeMap<Vec<u8>, u64>,
-}
 
 impl State {
     pub(super) fn set_rate_quota(&mut self, user: String, per_second: Option<u32>) -> Decision {
@@ -32,7 +22,7 @@ impl State {
         if !self.policy.has_user(&user) {
             return refused(Kind::NotFound, "no such user; see `distkv user list`");
         }
-        self.change_quotas(|quotas| set(&mut quotas.rates, user, per_second, USERS))
+        self.change_quotas(|quotas| set(&mut quotas.rates, user, per_second, MAX_USERS))
     }
 
     pub(super) fn set_size_quota(&mut self, prefix: Vec<u8>, bytes: Option<u64>) -> Decision {
@@ -41,7 +31,7 @@ impl State {
                 let message = "the prefix of a quota is too long; use a shorter one";
                 return Err(Error::new(Kind::TooLarge, message).with("limit", PREFIX_BYTES));
             }
-            set(&mut quotas.sizes, prefix, bytes, PREFIXES)
+            set(&mut quotas.sizes, prefix, bytes, MAX_PREFIXES)
         })
     }
 
@@ -55,7 +45,7 @@ impl State {
             return refused(error.kind(), error.message());
         }
         self.last_backup_ms = Some(created_ms);
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
@@ -64,7 +54,7 @@ impl State {
         if let Err(error) = allowed.and_then(|()| change(Arc::make_mut(&mut self.quotas))) {
             return refused(error.kind(), error.message());
         }
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 }
@@ -102,7 +92,7 @@ mod tests {
         assert_eq!(kind(state.set_rate_quota("ada".into(), Some(5))), None);
         let accepted =
             (0..=u8::MAX).filter(|n| kind(state.set_size_quota(vec![*n], Some(1))).is_none());
-        assert_eq!(accepted.count(), PREFIXES);
+        assert_eq!(accepted.count(), MAX_PREFIXES);
         state.record_backup(7);
 
         let stored = State::decode(&state.encode().unwrap()).unwrap();

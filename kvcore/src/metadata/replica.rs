@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::apply::Map;
+use super::apply::MetadataMachine;
 use super::change::{Change, Decision};
-use super::state::State;
+use super::state::{FIRST_REPLICA, State};
 use super::watch::{Publisher, Watch};
 use crate::engine::Engine;
 use crate::raft::{Group, GroupOptions, LogStore, Reply, Staging};
@@ -15,24 +15,24 @@ use crate::types::config::Timers;
 use crate::types::{Error, GroupId, NodeId, ReplicaId, Result};
 use crate::wal::Tag;
 
-/// What it is started with.
+/// Options for [`Metadata::start`].
 #[derive(Clone)]
 pub struct MetadataOptions {
     /// This node's replica of the metadata group.
     pub replica: ReplicaId,
     /// Its log.
     pub log: LogStore,
-    /// Where its state is kept.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// How the other nodes are reached.
+    /// Connections to the other nodes.
     pub pool: Pool,
-    /// Where snapshots stand between two replicas.
+    /// The snapshot staging area.
     pub staging: Staging,
     /// Heartbeats and elections.
     pub timers: Timers,
 }
 
-/// This node's membership in the metadata group. Cheap to clone, usable from any task.
+/// This node's replica of the metadata group. Cheap to clone, usable from any task.
 #[derive(Clone)]
 pub struct Metadata {
     group: Arc<RwLock<Group>>,
@@ -42,10 +42,10 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// The founder's replica: the one id that nobody issues.
-    pub const FOUNDER: ReplicaId = ReplicaId(1);
+    /// The fixed replica id of the cluster's first member.
+    pub const FOUNDER: ReplicaId = FIRST_REPLICA;
 
-    /// Starts it on what its log and the engine hold.
+    /// Starts the replica from its log and stored state.
     ///
     /// # Errors
     /// As [`Group::start`].
@@ -56,7 +56,7 @@ impl Metadata {
     }
 
     async fn run(options: MetadataOptions, publisher: Publisher) -> Result<Group> {
-        let apply = Map::new(options.engine.clone(), publisher);
+        let apply = MetadataMachine::new(options.engine.clone(), publisher);
         Group::start(GroupOptions {
             tag: Tag { group: GroupId::Metadata, replica: options.replica },
             log: options.log,
@@ -69,17 +69,17 @@ impl Metadata {
         .await
     }
 
-    /// Starts the replica anew, on that log, if it has stopped: by itself, as after a failed disk, or so
-    /// that its disk could be opened anew. Also if its disk has refused to read.
+    /// Restarts the replica on `log` if it had a read error or has stopped, for example after a disk failure
+    /// or to reopen its storage.
     ///
     /// # Errors
-    /// `Corruption` if it stopped because what it has stored is damaged: it has forgotten what it
-    /// promised, and must not vote again. Else as [`start`](Metadata::start); it can be tried again.
-    pub async fn revive(&self, log: LogStore) -> Result<()> {
+    /// `Corruption` if its storage is corrupt: it has lost durable Raft state and must not vote again.
+    /// Otherwise as [`start`](Metadata::start), and the call can be retried.
+    pub async fn restart(&self, log: LogStore) -> Result<()> {
         let stopped = self.group();
-        if let Some(damage) = stopped.damage() {
+        if let Some(corruption) = stopped.corruption() {
             stopped.stop().await;
-            return Err(damage);
+            return Err(corruption);
         }
         if stopped.health().running && stopped.unreadable().is_none() {
             return Ok(());
@@ -91,12 +91,12 @@ impl Metadata {
         Ok(())
     }
 
-    /// Makes this node the group's only member, if the group does not exist.
+    /// Bootstraps the group with this node as its only member, unless the group exists.
     ///
     /// # Errors
-    /// As [`Group::found`].
-    pub async fn found(&self, node: NodeId) -> Result<()> {
-        self.group().found(node).await
+    /// As [`Group::bootstrap`].
+    pub async fn bootstrap(&self, node: NodeId) -> Result<()> {
+        self.group().bootstrap(node).await
     }
 
     /// The group.
@@ -104,20 +104,20 @@ impl Metadata {
         self.group.read().clone()
     }
 
-    /// The newest state here: complete, but perhaps not the newest of all.
+    /// The latest locally applied state. It may be stale.
     pub fn state(&self) -> Arc<State> {
         self.watch.borrow().clone()
     }
 
-    /// Tells of each newer state.
+    /// Subscribes to state changes.
     pub fn watch(&self) -> Watch {
         self.watch.clone()
     }
 
-    /// Gets a change decided, if this replica leads the group.
+    /// Proposes a change and returns its result.
     ///
     /// # Errors
-    /// `Unavailable` if it does not lead; what the change was refused with; `Timeout`, `Internal`.
+    /// `Unavailable` if this replica is not the leader; the change's refusal; `Timeout`, `Internal`.
     pub async fn decide(&self, change: &Change) -> Result<Decision> {
         match self.group().propose(change.encode()?).await? {
             Reply::Bytes(bytes) => Decision::decode(&bytes)?.into_result(),
@@ -125,7 +125,7 @@ impl Metadata {
         }
     }
 
-    /// Stops it.
+    /// Stops the replica.
     pub async fn stop(&self) {
         self.group().stop().await;
     }

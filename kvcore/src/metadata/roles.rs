@@ -1,36 +1,15 @@
 //! Which members are ephemeral, and which of those are spares. From feature level 11 on.
 
-use std::collections::{BTreeMap, VecDeque};
-
-use serde::{Deserialize, Serialize};
-
 use super::change::Decision;
-use super::state::{Member, State, refused};
+use super::records::{Member, Role};
+use super::state::{State, refused};
 use crate::types::{Kind, NodeId};
 
 /// How many removed ephemeral members are remembered. Every deploy adds some, and every change writes them all.
-const REMEMBERED: usize = 1024;
-
-/// What an ephemeral member does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
-    /// It gets its share of the replicas.
-    Storing,
-    /// It forwards calls, and gets no replicas.
-    Spare,
-}
-
-/// The ephemeral members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ephemeral {
-    /// The current ones.
-    pub roles: BTreeMap<NodeId, Role>,
-    /// Those in [`State::removed`], oldest first.
-    removed: VecDeque<NodeId>,
-}
+const MAX_REMOVED: usize = 1024;
 
 impl State {
-    /// Whether a member's disk ends with its instance.
+    /// Whether a member's storage is lost when its instance terminates.
     pub fn is_ephemeral(&self, node: NodeId) -> bool {
         self.ephemeral.roles.contains_key(&node)
     }
@@ -50,16 +29,16 @@ impl State {
     pub fn is_evacuating(&self) -> bool {
         let lacking = || {
             let wanted = self.replication_factor();
-            self.table.iter().any(|(partition, _)| self.sound(partition) < wanted)
+            self.table.iter().any(|(partition, _)| self.live_replicas(partition) < wanted)
         };
         let roles = &self.ephemeral.roles;
-        roles.keys().any(|node| !self.stays(*node) && self.holds(*node))
+        roles.keys().any(|node| !self.is_active(*node) && self.holds(*node))
             || (roles.values().any(|role| *role == Role::Storing) && lacking())
     }
 
     /// The members that are to hold replicas.
     pub fn storing(&self) -> impl Iterator<Item = &Member> {
-        self.members.values().filter(|member| member.stays() && !self.is_spare(member.node))
+        self.members.values().filter(|member| member.is_active() && !self.is_spare(member.node))
     }
 
     pub(super) fn assign(&mut self, node: NodeId, role: Role) -> Decision {
@@ -67,7 +46,7 @@ impl State {
             return refused(Kind::NotFound, "no such ephemeral member");
         };
         if std::mem::replace(current, role) != role {
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
@@ -77,7 +56,7 @@ impl State {
         if self.ephemeral.roles.remove(&node).is_some() {
             self.ephemeral.removed.push_back(node);
         }
-        if self.ephemeral.removed.len() > REMEMBERED
+        if self.ephemeral.removed.len() > MAX_REMOVED
             && let Some(oldest) = self.ephemeral.removed.pop_front()
             && !self.holds(oldest)
         {

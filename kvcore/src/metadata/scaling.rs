@@ -4,51 +4,12 @@
 //! moves. The parent is the leaf until its log has sealed it, and the children are from then on. Only the parent's log
 //! decides between sealing and cancelling; the metadata records what it decided.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use serde::{Deserialize, Serialize};
-
 use super::change::Decision;
+use super::records::{Split, SplitStep};
 use super::state::{State, refused};
 use crate::placement::{Assignment, Replica};
 use crate::types::config::{ClusterConfig, Founding, Rescale, Scaling};
 use crate::types::{Kind, Layout, PartitionId, ReplicaId, Result, level, limits};
-
-/// What the metadata holds from feature level 6 on.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Scale {
-    /// The settings that have been set.
-    replication_factor: Option<u8>,
-    pub(super) auto_split: Option<bool>,
-    split_size: Option<u64>,
-    /// The partitions that an operator has asked to split.
-    pub requested: BTreeSet<PartitionId>,
-    /// The splits in progress, by parent.
-    pub splits: BTreeMap<PartitionId, Split>,
-    /// See [`Layout::auto`]. Stored at the end of the state, from level 13 on.
-    #[serde(skip)]
-    pub auto_partitions: bool,
-}
-
-/// A split in progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Split {
-    /// Higher for each later split.
-    pub id: ReplicaId,
-    /// Whether the children have replaced the parent as leaves.
-    pub sealed: bool,
-}
-
-/// A step of a split in progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SplitStep {
-    /// The parent's log has cancelled it.
-    Cancelled,
-    /// The parent's log has sealed it.
-    Sealed,
-    /// Both children have committed an entry, so the parent is no longer needed.
-    Finished,
-}
 
 impl State {
     /// The settings for replication and splits.
@@ -61,14 +22,15 @@ impl State {
         }
     }
 
-    /// Checks a node's settings against the cluster's. Once the replication factor has been changed, the node's is ignored.
+    /// Checks a node's bootstrap settings against the cluster's. Its replication factor is ignored once the
+    /// cluster's has been changed.
     ///
     /// # Errors
     /// As [`Founding::agrees_with`].
-    pub fn check_settings(&self, asked: &Founding, durable: bool) -> Result<()> {
+    pub fn check_settings(&self, requested: &Founding, durable: bool) -> Result<()> {
         let replication_factor =
-            asked.replication_factor.filter(|_| self.scale.replication_factor.is_none());
-        Founding { replication_factor, ..asked.clone() }.agrees_with(durable, &self.config)
+            requested.replication_factor.filter(|_| self.scale.replication_factor.is_none());
+        Founding { replication_factor, ..requested.clone() }.agrees_with(durable, &self.config)
     }
 
     /// The settings with which a backup is restored.
@@ -97,7 +59,8 @@ impl State {
 
     /// Derives the layout from the assignments and the splits.
     pub(super) fn derive_layout(&mut self) {
-        let mut layout = Layout::new(if self.founded() { self.config.partitions } else { 0 });
+        let mut layout =
+            Layout::new(if self.is_bootstrapped() { self.config.partitions } else { 0 });
         for (id, placed) in (0..=u16::MAX).map(PartitionId).zip(&self.table.partitions) {
             let split = layout.parent(id).and_then(|parent| self.scale.splits.get(&parent));
             if !placed.replicas.is_empty() && split.is_none_or(|split| split.sealed) {
@@ -132,7 +95,7 @@ impl State {
             }
             self.scale.auto_split = Some(after.auto_split);
             self.scale.split_size = change.split_size.or(self.scale.split_size);
-            self.advance();
+            self.bump_epoch();
         }
         Ok(())
     }
@@ -140,7 +103,7 @@ impl State {
     /// For previews: completes a partition's move and its split, whether or not that has begun.
     pub fn assume_split(&mut self, partition: PartitionId) {
         if let Some(step) = self.moves.get(&partition).copied() {
-            self.commit(partition, step);
+            self.commit_move(partition, step);
         }
         if let Some(parent) = self.table.layout.parent(partition) {
             self.finish_split(parent);
@@ -183,7 +146,7 @@ impl State {
             return refusal;
         }
         if self.scale.requested.insert(partition) {
-            self.advance();
+            self.bump_epoch();
         }
         Decision::Done
     }
@@ -199,14 +162,14 @@ impl State {
             return refused(Kind::Unavailable, "a key group is being declared; retry later");
         }
         let parent = self.table.assignment(partition).cloned().unwrap_or_default();
-        let id = self.issue();
+        let id = self.allocate_id();
         for child in self.table.layout.children(partition) {
-            let on = |replica: &Replica| Replica { id: self.issue(), node: replica.node };
+            let on = |replica: &Replica| Replica { id: self.allocate_id(), node: replica.node };
             let replicas = parent.replicas.iter().map(on).collect();
             self.place(child, Assignment { replicas, preferred: parent.preferred });
         }
         self.scale.splits.insert(partition, Split { id, sealed: false });
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
@@ -238,7 +201,7 @@ impl State {
             }
             _ => return Decision::Done,
         }
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 

@@ -4,12 +4,12 @@ use crate::metadata::state::tests::{P, is_refused, join, member};
 use crate::metadata::{Change, store};
 use crate::types::{ClusterId, NodeId};
 
-fn founded_with(partitions: u16) -> State {
+fn bootstrapped_with(partitions: u16) -> State {
     let (mut state, config) =
         (State::default(), ClusterConfig { partitions, ..Default::default() });
-    let (cluster, founder, level) = (ClusterId(7), member(1), level::SCALING);
-    let found = Change::FoundSplitting { cluster, config, founder, level };
-    assert_eq!(state.change(found), Decision::Done);
+    let (cluster, first_member, level) = (ClusterId(7), member(1), level::SCALING);
+    let bootstrap = Change::FoundSplitting { cluster, config, founder: first_member, level };
+    assert_eq!(state.change(bootstrap), Decision::Done);
     state
 }
 
@@ -33,7 +33,7 @@ fn factor(replication_factor: u8) -> Change {
 
 #[test]
 fn children_are_placed_at_once_serve_after_the_seal_and_then_retire_their_parent() {
-    let (mut state, node) = (founded_with(4), NodeId(1));
+    let (mut state, node) = (bootstrapped_with(4), NodeId(1));
     let parent = state.hosted(P, node).unwrap();
     let split = begin(&mut state, P);
     let child = state.hosted(PartitionId(8), node).unwrap();
@@ -52,7 +52,7 @@ fn children_are_placed_at_once_serve_after_the_seal_and_then_retire_their_parent
 
 #[test]
 fn a_cancelled_split_stays_requested_and_its_steps_do_not_affect_the_next() {
-    let mut state = founded_with(4);
+    let mut state = bootstrapped_with(4);
     state.change(Change::RequestSplit { partition: P });
     let first = begin(&mut state, P);
     let child = state.hosted(PartitionId(8), NodeId(1)).unwrap();
@@ -67,7 +67,7 @@ fn a_cancelled_split_stays_requested_and_its_steps_do_not_affect_the_next() {
 
 #[test]
 fn splits_and_moves_exclude_each_other() {
-    let mut state = founded_with(4);
+    let mut state = bootstrapped_with(4);
     add_node(&mut state, 2);
     let grow = |partition| Change::BeginMove { partition, add: Some(NodeId(2)), remove: None };
     state.change(grow(PartitionId(0)));
@@ -87,16 +87,16 @@ fn splits_and_moves_exclude_each_other() {
 fn splitting_has_limits_and_needs_its_level() {
     let split =
         |state: &mut State, id| state.change(Change::RequestSplit { partition: PartitionId(id) });
-    assert!(is_refused(split(&mut founded_with(4096), 0), Kind::InvalidArgument));
-    assert!(is_refused(split(&mut founded_with(4), 4), Kind::NotFound));
-    let (mut state, mut leaf) = (founded_with(1), PartitionId(0));
+    assert!(is_refused(split(&mut bootstrapped_with(4096), 0), Kind::InvalidArgument));
+    assert!(is_refused(split(&mut bootstrapped_with(4), 4), Kind::NotFound));
+    let (mut state, mut leaf) = (bootstrapped_with(1), PartitionId(0));
     for _ in 0..13 {
         state.assume_split(leaf);
         leaf = state.table.layout.children(leaf)[1];
     }
     assert_eq!(state.table.layout.divisor(leaf), 8192);
     assert!(is_refused(split(&mut state, leaf.0), Kind::InvalidArgument));
-    let mut old = crate::metadata::state::tests::founded();
+    let mut old = crate::metadata::state::tests::bootstrapped();
     join(&mut old, 2);
     assert!(is_refused(split(&mut old, 0), Kind::Unsupported));
     assert!(is_refused(old.change(factor(5)), Kind::Unsupported));
@@ -104,9 +104,9 @@ fn splitting_has_limits_and_needs_its_level() {
 
 #[test]
 fn a_changed_replication_factor_replaces_that_of_the_nodes() {
-    let mut state = founded_with(4);
-    let asking = |factor| Founding { replication_factor: Some(factor), ..Founding::default() };
-    assert!(state.check_settings(&asking(5), true).is_err());
+    let mut state = bootstrapped_with(4);
+    let with_factor = |factor| Founding { replication_factor: Some(factor), ..Founding::default() };
+    assert!(state.check_settings(&with_factor(5), true).is_err());
     for out_of_range in [0, 10] {
         assert!(is_refused(state.change(factor(out_of_range)), Kind::InvalidArgument));
     }
@@ -115,14 +115,14 @@ fn a_changed_replication_factor_replaces_that_of_the_nodes() {
     (2..=4).for_each(|node| add_node(&mut state, node));
     assert_eq!((state.replication_factor(), state.scaling().auto_split), (2, true));
     for earlier in [2, 3, 5] {
-        state.check_settings(&asking(earlier), true).unwrap();
+        state.check_settings(&with_factor(earlier), true).unwrap();
     }
 }
 
 #[test]
 fn a_change_stores_only_what_differs_and_reads_back_whole() {
     let engine = MemoryEngine::new(1 << 30);
-    let (mut state, mut before) = (founded_with(2048), None::<State>);
+    let (mut state, mut before) = (bootstrapped_with(2048), None::<State>);
     let mut save = |state: &State| {
         let mut batch = Batch::new();
         assert!(store::write(state, before.as_ref(), &mut batch).unwrap());

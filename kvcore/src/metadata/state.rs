@@ -5,86 +5,39 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::backups::BackupAttempt;
 use super::change::{Change, Decision, NewMember};
-use super::key_groups::KeyGroups;
 use super::policy::Policy;
-use super::quotas::Quotas;
-use super::replica::Metadata;
-use super::roles::Ephemeral;
-use super::scaling::Scale;
+use super::records::{BackupAttempt, Ephemeral, KeyGroups, Member, Move, Quotas, Scale};
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Rescale, Retune, Tuning};
 use crate::types::key_groups::Rules;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Error, Kind, Layout, NodeId, PartitionId, ReplicaId, Result};
 
-/// One member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    /// Who it is.
-    pub node: NodeId,
-    /// Where it is dialled, `host:port`.
-    pub address: String,
-    /// Its failure zone, if it has one.
-    pub zone: Option<String>,
-    /// Its share of the data, in thousandths.
-    pub weight_milli: u32,
-    /// Its replica of the metadata group.
-    pub metadata: ReplicaId,
-    /// Whether it is on its way out: it gets nothing more, and what it holds goes to others.
-    pub leaving: bool,
-    /// Whether it has been silent for so long that others take over what it holds.
-    pub dead: bool,
-}
+/// The first metadata replica has a fixed id, because it exists before ids can be issued.
+pub(super) const FIRST_REPLICA: ReplicaId = ReplicaId(1);
 
-impl Member {
-    /// Whether it is neither leaving nor dead.
-    pub fn stays(&self) -> bool {
-        !self.leaving && !self.dead
-    }
-}
-
-/// A replica on its way. At least one of the two is there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Move {
-    /// The replica that comes.
-    pub add: Option<Replica>,
-    /// The replica that goes, once the other is there.
-    pub remove: Option<Replica>,
-    /// Whether the one that goes is damaged, and has lost what it promised: it must not run any more, so
-    /// there is no way back.
-    pub lost: bool,
-}
-
-impl Move {
-    /// Whether it brings a replica to a node.
-    pub fn leads_to(&self, node: NodeId) -> bool {
-        self.add.is_some_and(|coming| coming.node == node)
-    }
-}
-
-/// Everything that metadata decides.
+/// The replicated cluster metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The cluster; 0 before its founding.
+    /// The cluster id; 0 before bootstrap.
     pub cluster: ClusterId,
-    /// What it was founded with.
+    /// The settings fixed at bootstrap.
     pub config: ClusterConfig,
     /// The members, by their ids.
     pub members: BTreeMap<NodeId, Member>,
-    /// Who holds what.
+    /// The placement table.
     pub table: Table,
     /// The moves that have begun; at most one for each partition.
     pub moves: BTreeMap<PartitionId, Move>,
     /// The next replica id to be issued.
     pub(super) next_replica: u64,
-    /// What may be changed while the cluster runs.
+    /// The runtime settings.
     pub tuning: Tuning,
-    /// Nodes that were members once. None of them ever is again: what it promised has been forgotten.
+    /// Former members. They cannot rejoin under the same id.
     pub removed: BTreeSet<NodeId>,
-    /// The moves that their partitions' groups may have followed, and since which epoch. Whether one has, only the
-    /// group knows; so until it says so, such a move is neither made nor given up, and both count.
+    /// The moves that their groups may already have applied, each with the epoch of its [`Change::Bind`].
+    /// Such a *bound* move cannot be aborted, and both memberships count until it is committed or released.
     pub bound: BTreeMap<PartitionId, Epoch>,
     /// The feature level. Stored in front of the rest, so that level 0 keeps its format.
     #[serde(skip)]
@@ -113,22 +66,22 @@ pub struct State {
 }
 
 impl State {
-    /// The epoch of the map.
+    /// The version of the metadata.
     pub fn epoch(&self) -> Epoch {
         self.table.epoch
     }
 
-    /// Whether the cluster has been founded.
-    pub fn founded(&self) -> bool {
+    /// Whether the cluster has been bootstrapped.
+    pub fn is_bootstrapped(&self) -> bool {
         self.cluster != ClusterId::default()
     }
 
     /// The partitions.
     ///
     /// # Errors
-    /// `Unavailable` until this node has applied the cluster's founding: `config` holds only defaults before that.
+    /// `Unavailable` until this node has applied the bootstrap entry: `config` holds only defaults before that.
     pub fn layout(&self) -> Result<&Layout> {
-        match self.founded() {
+        match self.is_bootstrapped() {
             true => Ok(&self.table.layout),
             false => Err(Error::new(
                 Kind::Unavailable,
@@ -148,14 +101,14 @@ impl State {
     }
 
     /// Whether a node is a member that is neither leaving nor dead.
-    pub fn stays(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(Member::stays)
+    pub fn is_active(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(Member::is_active)
     }
 
     /// Whether a node has a replica of any partition, or is getting one.
     pub fn holds(&self, node: NodeId) -> bool {
         self.table.partitions.iter().any(|placed| placed.replica_on(node).is_some())
-            || self.moves.values().any(|step| step.leads_to(node))
+            || self.moves.values().any(|step| step.adds_replica_on(node))
     }
 
     /// Whether a member is dead and has no replicas left. Such a member fails no check and blocks nothing.
@@ -168,28 +121,28 @@ impl State {
         self.members.values().filter(|member| !self.is_replaced(member))
     }
 
-    /// How many replicas each partition is to have with the members there are. A dead one counts until it is replaced,
-    /// so a death makes no group smaller. The exception is an ephemeral one during a drain, which it would block.
+    /// The replication factor, capped by the member count. A dead member counts until it is replaced, so that
+    /// groups do not shrink. The exception is an ephemeral one during a drain, which it would block.
     pub fn replication_factor(&self) -> usize {
         let drains = || {
             self.members
                 .values()
                 .any(|it| !it.dead && self.is_draining(it.node) && self.holds(it.node))
         };
-        let given_up = |member: &Member| member.dead && self.is_ephemeral(member.node) && drains();
-        let staying = self.active().filter(|member| !member.leaving && !given_up(member));
+        let excluded = |member: &Member| member.dead && self.is_ephemeral(member.node) && drains();
+        let staying = self.active().filter(|member| !member.leaving && !excluded(member));
         usize::from(self.scaling().replication_factor).min(staying.count())
     }
 
     /// How many replicas a partition has on members that are not dead.
-    pub fn sound(&self, partition: PartitionId) -> usize {
+    pub fn live_replicas(&self, partition: PartitionId) -> usize {
         let placed = self.table.assignment(partition).into_iter().flat_map(|p| p.replicas.iter());
         let alive = |node| self.members.get(node).is_some_and(|member| !member.dead);
         placed.filter(|replica| alive(&replica.node)).count()
     }
 
     /// The replicas that a partition has once its move, if there is one, is done.
-    pub fn destined(&self, partition: PartitionId) -> Vec<Replica> {
+    pub fn target_replicas(&self, partition: PartitionId) -> Vec<Replica> {
         let placed = self.table.assignment(partition);
         let mut replicas = placed.map(|placed| placed.replicas.clone()).unwrap_or_default();
         if let Some(Move { add, remove, .. }) = self.moves.get(&partition) {
@@ -199,40 +152,39 @@ impl State {
         replicas
     }
 
-    /// The sets of replicas of each of which a partition's group may need a majority now: those that are placed;
-    /// and while its move is bound those that it leads to, and both together, since a leader that is to go stays
-    /// in until the newcomer is.
-    pub fn electorates(&self, partition: PartitionId) -> Vec<Vec<Replica>> {
+    /// The voter sets in which a partition's group may need a quorum: the current placement and, while a move
+    /// is bound, the target set and their union (an outgoing leader stays until the new replica is a voter).
+    pub fn voter_sets(&self, partition: PartitionId) -> Vec<Vec<Replica>> {
         let placed = self.table.assignment(partition);
         let placed = placed.map(|placed| placed.replicas.clone()).unwrap_or_default();
         if !self.bound.contains_key(&partition) {
             return vec![placed];
         }
-        let destined = self.destined(partition);
+        let target = self.target_replicas(partition);
         let mut both = placed.clone();
-        both.extend(destined.iter().filter(|replica| !placed.contains(replica)));
-        vec![placed, destined, both]
+        both.extend(target.iter().filter(|replica| !placed.contains(replica)));
+        vec![placed, target, both]
     }
 
-    /// The replica of a partition that a node is to run: one on its way there, which may be to take the
-    /// place of a damaged one, or else one that is placed there.
+    /// The replica of a partition that `node` should run. An incoming one takes precedence, since it may be
+    /// replacing a corrupt one.
     pub fn hosted(&self, partition: PartitionId, node: NodeId) -> Option<ReplicaId> {
         let placed = self.table.assignment(partition).into_iter().flat_map(|p| p.replicas.iter());
         let step = self.moves.get(&partition);
-        let coming = step.and_then(|step| step.add.as_ref());
+        let incoming = step.and_then(|step| step.add.as_ref());
         let lost = step.filter(|step| step.lost).and_then(|step| step.remove);
-        let mut all = coming.into_iter().chain(placed.filter(|replica| Some(**replica) != lost));
+        let mut all = incoming.into_iter().chain(placed.filter(|replica| Some(**replica) != lost));
         all.find(|replica| replica.node == node).map(|replica| replica.id)
     }
 
-    /// Whether that replica was placed here once and has left: its id has been issued, and nothing runs
-    /// under it any more. An old state never says so of a replica that is yet to come.
+    /// Whether a replica's id has been issued but is no longer hosted on `node`. Never true of a replica that
+    /// is newer than this state.
     pub fn retired(&self, partition: PartitionId, node: NodeId, replica: ReplicaId) -> bool {
         replica.0 < self.next_replica && self.hosted(partition, node) != Some(replica)
     }
 
-    /// The metadata of a cluster that is yet to be founded, and will keep this policy, setting and rules.
-    pub(crate) fn unfounded(policy: Policy, auto_split: bool, rules: Rules) -> State {
+    /// The metadata before bootstrap. Bootstrap keeps this policy, setting and rules.
+    pub(crate) fn before_bootstrap(policy: Policy, auto_split: bool, rules: Rules) -> State {
         let mut state =
             State { level: level::SUPPORTED, policy: Arc::new(policy), ..State::default() };
         state.scale.auto_split = Some(auto_split);
@@ -240,30 +192,33 @@ impl State {
         state
     }
 
-    /// The id that a founder's replica of a partition gets.
-    pub(crate) fn founding_replica(partition: PartitionId) -> ReplicaId {
-        ReplicaId(Metadata::FOUNDER.0 + 1 + u64::from(partition.0))
+    /// The id of a partition's first replica.
+    pub(crate) fn bootstrap_replica(partition: PartitionId) -> ReplicaId {
+        ReplicaId(FIRST_REPLICA.0 + 1 + u64::from(partition.0))
     }
 
-    /// Makes one change, or says why not.
+    /// Applies or refuses one change.
     pub(super) fn change(&mut self, change: Change) -> Decision {
         match change {
-            Change::Found { cluster, config, founder } => self.found(cluster, config, founder, 0),
-            Change::FoundAt { cluster, config, founder, level } => {
-                self.found(cluster, config, founder, level)
+            // The `Found*` variants all bootstrap the cluster.
+            Change::Found { cluster, config, founder: first_member } => {
+                self.bootstrap(cluster, config, first_member, 0)
             }
-            Change::FoundSplitting { cluster, config, founder, level } => {
-                if !self.founded() {
+            Change::FoundAt { cluster, config, founder: first_member, level } => {
+                self.bootstrap(cluster, config, first_member, level)
+            }
+            Change::FoundSplitting { cluster, config, founder: first_member, level } => {
+                if !self.is_bootstrapped() {
                     self.scale.auto_split.get_or_insert(true);
                 }
-                self.found(cluster, config, founder, level)
+                self.bootstrap(cluster, config, first_member, level)
             }
-            Change::FoundAuto { cluster, config, founder, level } => {
+            Change::FoundAuto { cluster, config, founder: first_member, level } => {
                 // A restored cluster has the settings of its backup.
-                if !self.founded() && self.scale.auto_split.is_none() {
+                if !self.is_bootstrapped() && self.scale.auto_split.is_none() {
                     (self.scale.auto_split, self.scale.auto_partitions) = (Some(true), true);
                 }
-                self.found(cluster, config, founder, level)
+                self.bootstrap(cluster, config, first_member, level)
             }
             Change::Rescale { replication_factor, auto_split, split_size } => self
                 .rescale(Rescale { replication_factor, auto_split, split_size })
@@ -293,7 +248,7 @@ impl State {
                 self.begin_backup(number, node, began_ms)
             }
             Change::EndBackup { number, failure } => self.end_backup(number, failure),
-            Change::Raise { level, members } => self.raise(level, &members),
+            Change::Raise { level, members } => self.raise_level(level, &members),
             Change::Access { change, session_key } => {
                 let allowed = level::require(self.level, level::ACCESS_CONTROL, "managing users");
                 match allowed
@@ -302,38 +257,40 @@ impl State {
                     Ok(policy) => {
                         self.policy = Arc::new(policy);
                         self.prune_quotas();
-                        self.advance();
+                        self.bump_epoch();
                         Decision::Done
                     }
                     Err(error) => refused(error.kind(), error.message()),
                 }
             }
             Change::Readdress { node, address } => self.readdress(node, address),
-            Change::BeginMove { partition, add, remove } => self.begin(partition, add, remove),
-            Change::CommitMove { partition, step } => self.commit(partition, step),
+            Change::BeginMove { partition, add, remove } => self.begin_move(partition, add, remove),
+            Change::CommitMove { partition, step } => self.commit_move(partition, step),
             Change::Prefer { partition, node } => self.prefer(partition, node),
-            Change::AbortMove { partition, step } => self.abort(partition, step),
-            Change::Confirm { partition, step, destined } => {
-                self.confirm(partition, step, &destined)
+            Change::AbortMove { partition, step } => self.abort_move(partition, step),
+            Change::Confirm { partition, step, destined: target } => {
+                self.confirm(partition, step, &target)
             }
             Change::Replace { partition, replica } => self.replace(partition, replica),
             Change::Leave { node } => self.leave(node),
             Change::Remove { node } => self.remove(node),
-            Change::Mark { node, dead } => self.mark(node, dead),
+            Change::Mark { node, dead } => self.set_dead(node, dead),
             Change::Tune { change } => self.tune(change),
-            Change::Bind { partition, step, destined } => self.bind(partition, step, &destined),
+            Change::Bind { partition, step, destined: target } => {
+                self.bind(partition, step, &target)
+            }
             Change::Release { partition, bound } => self.release(partition, bound),
         }
     }
 
-    fn found(
+    fn bootstrap(
         &mut self,
         cluster: ClusterId,
         config: ClusterConfig,
-        founder: NewMember,
+        first_member: NewMember,
         level: FeatureLevel,
     ) -> Decision {
-        if self.founded() {
+        if self.is_bootstrapped() {
             return match self.cluster == cluster {
                 true => Decision::Done,
                 false => refused(Kind::WrongCluster, "the cluster is already bootstrapped"),
@@ -342,25 +299,23 @@ impl State {
         if let Err(error) = config.validate() {
             return refused(error.kind(), error.message());
         }
-        let node = founder.node;
+        let node = first_member.node;
         self.cluster = cluster;
         self.level = level;
         self.table = Table::empty(config.partitions);
         self.table.layout.rules = self.key_groups.rules.clone();
         self.table.layout.auto = self.scale.auto_partitions;
         self.config = config;
-        // The founder's metadata replica is the first of all: it exists before there is anybody who
-        // could issue its id.
-        self.next_replica = State::founding_replica(PartitionId(self.config.partitions)).0;
-        self.members.insert(node, founder.into_member(Metadata::FOUNDER));
+        self.next_replica = State::bootstrap_replica(PartitionId(self.config.partitions)).0;
+        self.members.insert(node, first_member.into_member(FIRST_REPLICA));
         for partition in 0..self.config.partitions {
-            let id = State::founding_replica(PartitionId(partition));
+            let id = State::bootstrap_replica(PartitionId(partition));
             if let Some(assignment) = self.table.assignment_mut(PartitionId(partition)) {
                 let replicas = vec![Replica { id, node }];
                 *assignment = Assignment { replicas, preferred: Some(node) };
             }
         }
-        self.advance();
+        self.bump_epoch();
         Decision::Done
     }
 
@@ -369,20 +324,20 @@ impl State {
             Ok(tuning) if tuning == self.tuning => Decision::Done,
             Ok(tuning) => {
                 self.tuning = tuning;
-                self.advance();
+                self.bump_epoch();
                 Decision::Done
             }
             Err(error) => refused(error.kind(), error.message()),
         }
     }
 
-    pub(super) fn issue(&mut self) -> ReplicaId {
+    pub(super) fn allocate_id(&mut self) -> ReplicaId {
         let id = ReplicaId(self.next_replica);
         self.next_replica += 1;
         id
     }
 
-    pub(super) fn advance(&mut self) {
+    pub(super) fn bump_epoch(&mut self) {
         self.table.epoch = Epoch(self.table.epoch.0 + 1);
     }
 }

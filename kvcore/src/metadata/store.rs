@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::encoding::{FORMAT, encode, parse};
-use super::state::{Member, State};
+use super::records::Member;
+use super::state::State;
 use crate::engine::{Batch, Family, View, keys};
 use crate::placement::{Assignment, Table};
 use crate::types::{GroupId, PartitionId, Result, level, limits};
@@ -16,10 +17,10 @@ const ASSIGNMENT: u8 = 0;
 const MEMBER: u8 = 1;
 const POLICY: u8 = 2;
 
-/// The map as it is stored.
+/// Reads the stored cluster metadata.
 ///
 /// # Errors
-/// `Corruption` if it does not parse, `Unsupported` if it is of a newer version; what the view says.
+/// `Corruption` if it is malformed, `Unsupported` for a newer format, or the view's error.
 pub fn stored(view: &dyn View) -> Result<State> {
     read(view).map(|(state, _)| state)
 }
@@ -56,7 +57,7 @@ fn parts<T: DeserializeOwned>(view: &dyn View, kind: u8) -> Result<Vec<T>> {
     }
 }
 
-/// Stores a state. `before` is the one that is stored, if that is in parts. Returns whether this one is.
+/// Stores a state, and returns whether it used separate records. `before` is the stored state, if that did too.
 ///
 /// # Errors
 /// `Internal` if a part cannot be encoded.

@@ -6,11 +6,10 @@ use tokio::sync::watch;
 
 use super::state::State;
 
-/// The newest state that is applied here. Cheap to clone.
+/// The latest locally applied state. Cheap to clone.
 pub type Watch = watch::Receiver<Arc<State>>;
 
-/// Where newer states are published. It outlives the replica that publishes, so that nobody takes the
-/// end of a replica for news.
+/// The sender for [`Watch`]. It outlives the replica, so that stopping one does not wake the receivers.
 #[derive(Clone)]
 pub(super) struct Publisher(Arc<watch::Sender<Arc<State>>>);
 

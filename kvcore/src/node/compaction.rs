@@ -12,10 +12,10 @@ use super::storage::Storage;
 use crate::raft::blocking;
 use crate::types::{Kind, Result};
 
-/// How long a compaction is tried again after its first failure. After a full disk, the engine refuses it until the log
-/// has shrunk, RocksDB has noticed the free space, and perhaps the engine has been reopened.
+/// How long to retry after the first failure. After a full disk, the engine refuses to compact until the log
+/// has shrunk, RocksDB has detected the free space, and possibly the engine has been reopened.
 const RETRY_FOR: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The state of a node's latest requested compaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,11 +23,11 @@ const PAUSE: Duration = Duration::from_secs(2);
 pub struct CompactionStatus {
     /// Whether it is in progress.
     pub running: bool,
-    /// The approximate size of the node's state before it. `None` unless it has succeeded.
+    /// The approximate size of the state before the compaction. `None` unless it succeeded.
     pub bytes_before: Option<u64>,
-    /// The same afterwards.
+    /// The size afterwards.
     pub bytes_after: Option<u64>,
-    /// Why it has failed.
+    /// The error, if it failed.
     pub error: Option<String>,
 }
 
@@ -89,17 +89,17 @@ async fn compact(storage: &Arc<Storage>, alive: Weak<()>) -> Result<(u64, u64)> 
             }
             result => return result,
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Returns the size of the state afterwards. Blocks.
-fn compact_once(storage: &Storage, wanted: &dyn Fn() -> bool) -> Result<u64> {
+fn compact_once(storage: &Storage, should_continue: &dyn Fn() -> bool) -> Result<u64> {
     let engine = storage.engine();
-    engine.compact(wanted).inspect_err(|error| {
+    engine.compact(should_continue).inspect_err(|error| {
         if error.kind() == Kind::StorageFull {
-            // This needs the least space, and has the engine reopened if an earlier failure is in the way.
-            drop(engine.reclaim(wanted));
+            // This needs the least space, and triggers a reopen if an earlier failure blocks the engine.
+            drop(engine.reclaim(should_continue));
         }
     })?;
     storage.state_bytes()

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::local_read_metrics::LocalReadMetrics;
 use super::storage::Storage;
-use super::storage::corruption::Damage;
-use crate::engine::{erasure, keys};
+use super::storage::corruption::CorruptReplicas;
+use crate::engine::{keys, range_deletes};
 use crate::metadata::{Metadata, State};
 use crate::partition::{ExpiryLimit, ReadPools, Replica, ReplicaOptions};
 use crate::raft::blocking_in_place;
@@ -22,25 +22,25 @@ use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
 use crate::rpc::message::{CpuLoad, SplitProgress};
 use crate::types::config::NodeConfig;
-use crate::types::{Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result, Seam};
+use crate::types::{Environment, Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result};
 use crate::wal::Tag;
 
-/// How long deleting waits for a state that has to catch up.
-const ERASE: Duration = Duration::from_secs(30);
+/// How long a deletion waits for a stalled engine.
+const ERASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The period of the ticks that the background tasks of an idle node share.
 const IDLE_TICK: Duration = Duration::from_millis(500);
 
 /// The latest measurement of a local replica.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Measured {
+pub(super) struct ReplicaStats {
     /// Its approximate size.
     pub(super) bytes: u64,
-    /// Whether it had all of its partition. A new replica receives most of it later.
-    pub(super) whole: bool,
+    /// Whether it had the partition's full data. A new replica receives most of it later.
+    pub(super) complete: bool,
     /// Its count of operations, and their recent rate per second.
     pub(super) requests: u64,
     pub(super) rate: u64,
-    /// The time that it has spent applying entries, and the recent part of all time.
+    /// The total time spent applying entries, and its recent share of wall time.
     pub(super) apply_time: Duration,
     pub(super) apply_percent: u32,
 }
@@ -51,19 +51,19 @@ pub(super) struct Host {
     config: NodeConfig,
     pool: Pool,
     storage: Arc<Storage>,
-    seam: Seam,
-    damage: Arc<Damage>,
-    alarm: Notify,
+    env: Environment,
+    corruption: Arc<CorruptReplicas>,
+    wakeup: Notify,
     pub(super) reads: ReadPools,
     pub(super) expiry: Arc<ExpiryLimit>,
     pub(super) local_reads: LocalReadMetrics,
     confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
-    /// Some have left, and what they kept is still here.
-    left: AtomicBool,
+    /// Whether the data of removed replicas awaits deletion.
+    needs_cleanup: AtomicBool,
     /// The progress of the splits here, by their ids.
     pub(super) splits: Mutex<BTreeMap<ReplicaId, SplitProgress>>,
-    pub(super) sizes: Mutex<BTreeMap<PartitionId, Measured>>,
+    pub(super) sizes: Mutex<BTreeMap<PartitionId, ReplicaStats>>,
     pub(super) cpu: Mutex<CpuLoad>,
     /// The origin of the idle ticks.
     started: Instant,
@@ -79,12 +79,10 @@ impl Host {
         config: NodeConfig,
         pool: Pool,
         storage: Arc<Storage>,
-        seam: Seam,
-        damage: Arc<Damage>,
+        env: Environment,
+        corruption: Arc<CorruptReplicas>,
         metadata: Metadata,
     ) -> Result<Host> {
-        let (alarm, replicas) = (Notify::new(), RwLock::default());
-        let left = AtomicBool::new(false);
         Ok(Host {
             local_reads: LocalReadMetrics::new()
                 .map_err(|error| Error::internal("cannot create a metric").because(error))?,
@@ -93,11 +91,11 @@ impl Host {
             config,
             pool,
             storage,
-            seam,
-            damage,
-            alarm,
-            replicas,
-            left,
+            env,
+            corruption,
+            wakeup: Notify::new(),
+            replicas: RwLock::default(),
+            needs_cleanup: AtomicBool::new(false),
             splits: Mutex::default(),
             sizes: Mutex::default(),
             cpu: Mutex::default(),
@@ -109,17 +107,14 @@ impl Host {
         })
     }
 
-    /// The replicas here that are damaged.
-    pub(super) fn damage(&self) -> &Damage {
-        &self.damage
+    pub(super) fn corruption(&self) -> &Arc<CorruptReplicas> {
+        &self.corruption
     }
 
-    /// The replica of a partition, if there is one here.
     pub(super) fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.replicas.read().get(&partition).cloned()
     }
 
-    /// All replicas here.
     pub(super) fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
     }
@@ -131,17 +126,16 @@ impl Host {
 
     /// The groups with a replica here, including the metadata group.
     pub(super) fn groups(&self) -> Vec<Group> {
-        self.groups_that(|_| true)
+        self.groups_matching(|_| true)
     }
 
     /// The groups that match a predicate. Only those are cloned.
-    pub(super) fn groups_that(&self, such: impl Fn(&Group) -> bool) -> Vec<Group> {
+    pub(super) fn groups_matching(&self, predicate: impl Fn(&Group) -> bool) -> Vec<Group> {
         let (replicas, metadata) = (self.replicas(), self.metadata.group());
         let all = replicas.iter().map(|replica| replica.group()).chain([&metadata]);
-        all.filter(|group| such(group)).cloned().collect()
+        all.filter(|group| predicate(group)).cloned().collect()
     }
 
-    /// A group, if there is a replica of it here.
     pub(super) fn group(&self, id: GroupId) -> Option<Group> {
         match id {
             GroupId::Metadata => Some(self.metadata.group()),
@@ -164,32 +158,29 @@ impl Host {
         tokio::time::sleep_until(self.started + IDLE_TICK * ticks.saturating_add(1))
     }
 
-    /// The progress of a split here.
     pub(super) fn split_progress(&self, split: ReplicaId) -> SplitProgress {
         self.splits.lock().get(&split).copied().unwrap_or_default()
     }
 
-    /// Forgets a split that has ended. If it was cancelled, its copy remains to be deleted.
+    /// Drops the progress of a split that has ended. If it was cancelled, its copy remains to be deleted.
     pub(super) fn end_split(&self, split: ReplicaId) {
         self.splits.lock().remove(&split);
-        self.left.store(true, Ordering::Release);
+        self.needs_cleanup.store(true, Ordering::Release);
     }
 
-    /// Has the replicas reconciled now: one has come upon damage, or can be started.
-    pub(super) fn raise_alarm(&self) {
-        self.alarm.notify_one();
+    /// Wakes the reconciler because a replica is corrupt or can be started.
+    pub(super) fn wake_reconciler(&self) {
+        self.wakeup.notify_one();
     }
 
-    /// Waits until somebody says so.
-    pub(super) async fn alarm(&self) {
-        self.alarm.notified().await;
+    pub(super) async fn wakeup(&self) {
+        self.wakeup.notified().await;
     }
 
-    /// Makes the replicas here those of the map: starts what is missing, retires what has left, and
-    /// starts anew what stopped by itself, unless it is damaged.
+    /// Starts missing replicas, stops removed ones, and restarts failed ones unless they are corrupt.
     ///
     /// # Errors
-    /// The first one of those that a replica could not be run for; all others are.
+    /// The first error of any replica. The others are still reconciled.
     pub(super) async fn reconcile(&self, state: &State) -> Result<()> {
         let mut all = Ok(());
         for partition in (0..=u16::MAX).map(PartitionId).take(state.table.partitions.len()) {
@@ -199,13 +190,13 @@ impl Host {
                 continue;
             }
             let wanted = state.hosted(partition, self.node);
-            let done = self.settle(state, partition, wanted).await;
+            let done = self.reconcile_partition(state, partition, wanted).await;
             all = all.and(done.map_err(|error| error.with("partition", partition)));
         }
         all
     }
 
-    async fn settle(
+    async fn reconcile_partition(
         &self,
         state: &State,
         partition: PartitionId,
@@ -214,79 +205,77 @@ impl Host {
         if let Some(running) = self.replica(partition) {
             running.raise_level(state.level);
             let group = running.group();
-            let (damage, unreadable) = (group.damage(), group.unreadable());
-            if let Some(damage) = &damage {
-                self.found_damaged(partition, running.id(), damage);
-            } else if let Some(refusal) = &unreadable {
-                self.found_unreadable(partition, running.id(), refusal);
+            let (corruption, unreadable) = (group.corruption(), group.unreadable());
+            if let Some(corruption) = &corruption {
+                self.mark_corrupt(partition, running.id(), corruption);
+            } else if let Some(read_error) = &unreadable {
+                self.record_read_failure(partition, running.id(), read_error);
             }
-            let sound = damage.is_none() && unreadable.is_none();
-            let healthy = group.health().running && sound;
+            let intact = corruption.is_none() && unreadable.is_none();
+            let healthy = group.health().running && intact;
             if wanted == Some(running.id()) && healthy {
                 return Ok(());
             }
             self.replicas.write().remove(&partition);
             running.stop().await;
             if wanted != Some(running.id()) {
-                self.left.store(true, Ordering::Release);
+                self.needs_cleanup.store(true, Ordering::Release);
             }
         }
-        if let Some(damaged) = self.damage.of(partition) {
-            // A map of before it was placed here says nothing of it.
-            if wanted == Some(damaged) || !state.retired(partition, self.node, damaged) {
+        if let Some(corrupt) = self.corruption.get(partition) {
+            // Metadata that predates the replica's placement does not mean that it was removed.
+            if wanted == Some(corrupt) || !state.retired(partition, self.node, corrupt) {
                 return Ok(());
             }
-            // Another one has its place: its own log and state go before that one begins. But the note may
-            // have outlived both, and the state be the other one's by now.
+            // Delete its log and state before the replacement starts. The marker may have outlived both, so the
+            // state may already belong to the replacement.
             let group = GroupId::Partition(partition);
             match blocking_in_place(|| self.storage.owner(group)) {
-                Ok(owner) if owner != Some(damaged) => {
-                    self.forget(vec![Tag { group, replica: damaged }]).await?;
+                Ok(owner) if owner != Some(corrupt) => {
+                    self.delete_logs(vec![Tag { group, replica: corrupt }]).await?;
                 }
-                // Whose it is may be what is damaged.
-                _ => self.erase(vec![Tag { group, replica: damaged }]).await?,
+                // The owner record itself may be corrupt.
+                _ => self.erase(vec![Tag { group, replica: corrupt }]).await?,
             }
-            blocking_in_place(|| self.damage.forget(partition))?;
-            self.left.store(true, Ordering::Release);
+            blocking_in_place(|| self.corruption.unmark(partition))?;
+            self.needs_cleanup.store(true, Ordering::Release);
         }
         let Some(replica) = wanted else { return Ok(()) };
         let started = match self.start(partition, replica).await {
-            // What the whole engine has failed with is no damage to this one.
+            // A failure of the whole engine does not mean that this replica is corrupt.
             Err(error) if error.kind() == Kind::Corruption && self.storage.failure().is_none() => {
-                self.found_damaged(partition, replica, &error);
+                self.mark_corrupt(partition, replica, &error);
                 return Ok(());
             }
             Err(error) if error.is_unreadable() && self.storage.failure().is_none() => {
-                self.found_unreadable(partition, replica, &error);
+                self.record_read_failure(partition, replica, &error);
                 return Err(error);
             }
             started => started?,
         };
-        // A partition begins with one replica that was placed when the cluster was founded; any other
-        // gets its members from the replicas that are there. Moves that have begun do not count: they
-        // may have before a founder that was interrupted came to this partition.
+        // A partition starts with the single replica placed at bootstrap; later ones learn the membership from
+        // their peers. Moves in flight are ignored: they may start before an interrupted bootstrap gets here.
         let placed = state.table.assignment(partition).map(|placed| placed.replicas.as_slice());
         let alone = matches!(placed, Some([only]) if only.id == replica);
         if alone {
-            started.found(self.node).await?;
+            started.bootstrap(self.node).await?;
         }
         started.raise_level(state.level);
         self.replicas.write().insert(partition, Arc::new(started));
         Ok(())
     }
 
-    /// A disk that refuses to read may do so for a moment only; so the replica is stopped and started
-    /// again, and taken for damaged when that does not help.
-    fn found_unreadable(&self, partition: PartitionId, replica: ReplicaId, refusal: &Error) {
-        tracing::error!(%partition, %replica, error = %refusal, "cannot read the replica from disk");
-        if self.damage.doubt(partition, replica, Instant::now()) {
-            self.found_damaged(partition, replica, refusal);
+    /// A read error may be transient, so the replica is restarted, and marked corrupt only if the error recurs.
+    fn record_read_failure(&self, partition: PartitionId, replica: ReplicaId, read_error: &Error) {
+        tracing::error!(%partition, %replica, error = %read_error, "cannot read the replica from disk");
+        if self.corruption.record_read_failure(partition, replica, Instant::now()) {
+            self.mark_corrupt(partition, replica, read_error);
         }
     }
 
-    fn found_damaged(&self, partition: PartitionId, replica: ReplicaId, damage: &Error) {
-        tracing::error!(%partition, %replica, error = %damage, "replica is corrupt");
-        if let Err(error) = blocking_in_place(|| self.damage.note(partition, replica)) {
+    fn mark_corrupt(&self, partition: PartitionId, replica: ReplicaId, corruption: &Error) {
+        tracing::error!(%partition, %replica, error = %corruption, "replica is corrupt");
+        if let Err(error) = blocking_in_place(|| self.corruption.mark(partition, replica)) {
             tracing::error!(%partition, %replica, %error, "cannot write the corruption marker");
         }
     }
@@ -303,7 +292,7 @@ impl Host {
             timers: self.config.timers.clone(),
             limits: self.config.limits.clone(),
             limit_doublings: self.metadata.state().table.layout.limit_doublings(partition),
-            seam: self.seam.clone(),
+            seam: self.env.clone(),
             reads: self.reads.clone(),
             expiry: self.expiry.clone(),
             confirmer: self.confirmer.clone(),
@@ -311,19 +300,17 @@ impl Host {
         .await
     }
 
-    /// Whether replicas have left since this was last asked, and left something behind.
-    pub(super) fn left_something(&self) -> bool {
-        self.left.swap(false, Ordering::AcqRel)
+    /// Whether a removed replica has left data behind since the last call.
+    pub(super) fn take_needs_cleanup(&self) -> bool {
+        self.needs_cleanup.swap(false, Ordering::AcqRel)
     }
 
-    /// Deletes what is left of replicas that have left, and what snapshots were installed from: all with one
-    /// flush.
+    /// Deletes the data of removed replicas and the files of installed snapshots, with a single flush.
     ///
     /// # Errors
-    /// As the log's writer and the engine: `StorageFull`, `Internal`; `Unavailable` while one of them is
-    /// still at work.
-    pub(super) async fn clear(&self, state: &State) -> Result<()> {
-        let (mut gone, mut followed) = (Vec::new(), Vec::new());
+    /// `StorageFull` or `Internal` from the log or the engine; `Unavailable` while a group is still locked.
+    pub(super) async fn clean_up(&self, state: &State) -> Result<()> {
+        let (mut removed, mut replaced) = (Vec::new(), Vec::new());
         for tag in self.storage.tags() {
             let GroupId::Partition(partition) = tag.group else { continue };
             let running = self.replica(partition).is_some_and(|r| r.id() == tag.replica);
@@ -333,25 +320,25 @@ impl Host {
             tracing::info!(%partition, replica = %tag.replica, "deleting the data of a removed replica");
             // The state may belong to its successor, which then opens it; the log is its own.
             if state.hosted(partition, self.node).is_none() {
-                gone.push(tag);
+                removed.push(tag);
             } else {
-                followed.push(tag);
+                replaced.push(tag);
             }
         }
-        self.forget(followed).await?;
-        self.erase(gone).await?;
-        // Until then it may have the last copy of something.
-        if self.damage.all().is_empty() {
-            blocking_in_place(|| self.storage.forget_damaged())
+        self.delete_logs(replaced).await?;
+        self.erase(removed).await?;
+        // Until all corrupt replicas are replaced, the old state may hold the last copy of some data.
+        if self.corruption.all().is_empty() {
+            blocking_in_place(|| self.storage.delete_corrupt_state())
         } else {
             Ok(())
         }
     }
 
-    /// Deletes the logs of replicas that others have followed, or will. The map that says so must be on disk before: a
-    /// replica that came back with neither its log nor its vote could vote a second time.
-    async fn forget(&self, gone: Vec<Tag>) -> Result<()> {
-        if gone.is_empty() {
+    /// Deletes the logs of replaced replicas. The metadata that records the replacement is flushed first: a replica
+    /// that restarted without its log and vote could vote twice.
+    async fn delete_logs(&self, removed: Vec<Tag>) -> Result<()> {
+        if removed.is_empty() {
             return Ok(());
         }
         let engine = self.storage.engine();
@@ -359,54 +346,54 @@ impl Host {
         flushed
             .await
             .map_err(|error| Error::internal("a flush was interrupted").because(error))??;
-        for tag in gone {
-            self.storage.forget(tag).await?;
+        for tag in removed {
+            self.storage.delete_log(tag).await?;
         }
         Ok(())
     }
 
-    /// Deletes what replicas that have left kept here. What is still at work is left for later.
-    async fn erase(&self, gone: Vec<Tag>) -> Result<()> {
-        let (mut holds, mut busy) = (BTreeMap::new(), Ok(()));
-        for group in gone.iter().map(|tag| tag.group) {
-            if let Entry::Vacant(place) = holds.entry(group) {
-                match self.storage.staging().hold(group) {
-                    Ok(hold) => drop(place.insert(hold)),
+    /// Deletes the state and logs of removed replicas. Groups that are still locked are skipped.
+    async fn erase(&self, removed: Vec<Tag>) -> Result<()> {
+        let (mut locks, mut busy) = (BTreeMap::new(), Ok(()));
+        for group in removed.iter().map(|tag| tag.group) {
+            if let Entry::Vacant(slot) = locks.entry(group) {
+                match self.storage.staging().lock_group(group) {
+                    Ok(lock) => drop(slot.insert(lock)),
                     Err(error) => busy = Err(error),
                 }
             }
         }
         let staging = self.storage.staging();
-        if holds.is_empty() && !staging.unsettled() {
+        if locks.is_empty() && !staging.has_unflushed() {
             return busy;
         }
-        // On disk before the log forgets the replica, and with them the map that says so, as in `forget`.
-        let (engine, storage, tags) = (self.storage.engine(), self.storage.clone(), gone.clone());
+        // Flush the deletions and the metadata before deleting the logs, as in `delete_logs`.
+        let (engine, storage, tags) =
+            (self.storage.engine(), self.storage.clone(), removed.clone());
         let erased = tokio::task::spawn_blocking(move || {
             let view = engine.view()?;
-            for group in holds.keys() {
-                // A later split may have built a child here since the map was read.
+            for group in locks.keys() {
+                // A later split may have built a child here since the metadata was read.
                 let owner = storage.owner(*group).ok().flatten();
                 if tags.iter().all(|tag| tag.group != *group || owner > Some(tag.replica)) {
                     continue;
                 }
-                let batch = erasure(view.as_ref(), &keys::stored(*group));
-                engine.write_waiting(&batch, ERASE)?;
+                let batch = range_deletes(view.as_ref(), &keys::stored(*group));
+                engine.write_waiting(&batch, ERASE_TIMEOUT)?;
             }
-            staging.settle(|| engine.flush())?;
-            Ok::<_, Error>(holds)
+            staging.flush_installed(|| engine.flush())?;
+            Ok::<_, Error>(locks)
         });
-        let holds = erased.await.map_err(|error| {
+        let locks = erased.await.map_err(|error| {
             Error::internal("deleting the replica was interrupted").because(error)
         })??;
-        for tag in gone.into_iter().filter(|tag| holds.contains_key(&tag.group)) {
-            self.storage.forget(tag).await?;
+        for tag in removed.into_iter().filter(|tag| locks.contains_key(&tag.group)) {
+            self.storage.delete_log(tag).await?;
         }
-        drop(holds);
+        drop(locks);
         busy
     }
 
-    /// Stops all replicas.
     pub(super) async fn stop(&self) {
         let replicas = std::mem::take(&mut *self.replicas.write());
         futures::future::join_all(replicas.values().map(|replica| replica.stop())).await;

@@ -76,7 +76,7 @@ impl Outbox {
         if queue.steps.len() < QUEUE {
             queue.steps.insert(step);
         }
-        // Nobody waits for a `Forget`, so it is not worth a log entry of its own.
+        // No request waits for a `Forget`, so it is not worth a log entry of its own.
         if !queue.due && !matches!(step, Step::Forget(..)) {
             queue.due = true;
             self.due.notify_one();

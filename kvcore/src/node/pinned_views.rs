@@ -14,12 +14,12 @@ use crate::types::{Error, Kind, Result};
 
 /// How long views are kept after their last use.
 const EXPIRY: Duration = Duration::from_secs(30);
-/// Backups at once.
-const CUTS: usize = 16;
+/// The maximum number of concurrent backups.
+const MAX_CUTS: usize = 16;
 
-/// This node's views of one cut.
+/// This node's views of one cut: the consistent snapshot of all partitions that a backup reads.
 pub(super) struct Views {
-    /// Those that await confirmation.
+    /// Views that await confirmation.
     pub(super) pinned: Vec<Pinned>,
     pub(super) confirmed: Vec<Export>,
     used: Instant,
@@ -33,9 +33,9 @@ impl PinnedViews {
     /// Adds a cut without views.
     pub(super) fn open(&self, cut: u64) -> Result<()> {
         let mut cuts = self.0.lock();
-        if cuts.len() >= CUTS || cuts.contains_key(&cut) {
+        if cuts.len() >= MAX_CUTS || cuts.contains_key(&cut) {
             let message = "the node holds views for too many backups; those of killed backups expire after 30 s";
-            return Err(Error::new(Kind::Overloaded, message).with("limit", CUTS));
+            return Err(Error::new(Kind::Overloaded, message).with("limit", MAX_CUTS));
         }
         cuts.insert(cut, Views { pinned: Vec::new(), confirmed: Vec::new(), used: Instant::now() });
         Ok(())
@@ -80,7 +80,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn views_are_bounded_and_expire_unless_they_are_used() {
         let views = PinnedViews::default();
-        (0..CUTS as u64).for_each(|cut| views.open(cut).unwrap());
+        (0..MAX_CUTS as u64).for_each(|cut| views.open(cut).unwrap());
         assert_eq!(views.open(99).unwrap_err().kind(), Kind::Overloaded);
         for _ in 0..2 {
             tokio::time::advance(EXPIRY / 2).await;

@@ -1,7 +1,7 @@
-//! Limits the rate at which a node takes polls for changes.
+//! Limits the rate at which a node accepts polls for changes.
 //!
-//! One change can wake thousands of polls, which all come back at once. Unlimited, they would take the processor from
-//! writes. A poll that waits its turn here loses nothing, and returns more changes. Polls that are already waiting for
+//! One change can wake thousands of polls, which are all reissued at once and would starve writes of CPU.
+//! A poll that waits its turn here loses nothing, and returns more changes. Polls that are already waiting for
 //! a change are not delayed.
 //!
 //! Most of a poll's cost is its packet. So the queued polls of one connection share a turn: their answers leave together,
@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use crate::rpc::Caller;
 use crate::types::rate_limit::RateLimiter;
 
-/// What each of the first polls of a turn adds to the time until the next turn, and what each further one adds. The time is
-/// divided by the number of worker threads.
+/// Each of a turn's first polls delays the next turn by `PER_FIRST`, and each further one by `PER_FURTHER`, divided by
+/// the number of worker threads.
 const FIRST_POLLS: u32 = 4;
 const PER_FIRST: Duration = Duration::from_micros(1500);
 const PER_FURTHER: Duration = Duration::from_micros(100);
@@ -45,7 +45,7 @@ impl Default for PollRate {
     }
 }
 
-/// A poll's share of a turn. The last one that gives up removes the turn.
+/// A poll's share of a turn. The last one to be dropped removes the turn.
 struct Queued<'a> {
     rate: &'a PollRate,
     connection: usize,
@@ -70,7 +70,7 @@ impl PollRate {
         timeout.saturating_sub(begun.elapsed())
     }
 
-    /// Turns are given in order of arrival. A caller that gives up uses none.
+    /// Turns are given in order of arrival. A cancelled call uses none.
     async fn turn(&self, caller: &Arc<Caller>) {
         let connection = Arc::as_ptr(caller).addr();
         let turn = Some(self.queued.lock().entry(connection).or_default().clone());
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_poll_that_gives_up_strands_no_other_and_leaves_nothing() {
+    async fn a_cancelled_poll_blocks_no_other_and_leaks_nothing() {
         let (rate, caller) = (exhausted().await, Arc::default());
         let [mut first, mut second] = [(); 2].map(|()| rate.turn(&caller).boxed_local());
         assert!(

@@ -15,12 +15,12 @@ use crate::types::expiry::LOCKS;
 use crate::types::rate_limit::RateLimiter;
 use crate::types::{Error, Kind, Layout, PartitionId, Result};
 
-/// How much unused time a user may save up.
+/// The burst allowance of a rate quota.
 const BURST: Duration = Duration::from_secs(1);
 /// How long the size in a partition counts after its last report. This covers a change of leaders.
-const REMEMBERED: Duration = Duration::from_secs(30);
+const REPORT_TTL: Duration = Duration::from_secs(30);
 
-/// What this node knows of the use of the quotas.
+/// This node's view of quota usage.
 #[derive(Default)]
 pub(super) struct QuotaUsage {
     rates: Mutex<BTreeMap<Arc<str>, RateLimiter<Instant>>>,
@@ -44,7 +44,7 @@ impl QuotaUsage {
         execute: &Execute,
     ) -> Result<()> {
         for (prefix, limit) in &quotas.sizes {
-            // Only a quota for locks refuses them, because whoever frees space may need one first.
+            // Only a quota for locks refuses them, because a client that frees space may need one first.
             let (mut stores, for_locks) = (false, prefix.starts_with(LOCKS));
             each_effect(execute, &mut |key, effect| {
                 let adds = effect == Effect::Store || effect == Effect::Lock && for_locks;
@@ -95,7 +95,7 @@ impl QuotaUsage {
         self.size(prefix).unwrap_or(0) >= limit
     }
 
-    /// Stops reporting other partitions than these. A stalled disk can hold up the next measurement for any time.
+    /// Stops reporting partitions outside `led`. A stalled disk can delay the next measurement indefinitely.
     pub(super) fn keep_own_sizes(&self, led: &BTreeSet<PartitionId>) {
         self.own_sizes.lock().retain_mut(|size| {
             *size = from_parts(size.prefix, parts_of(size).filter(|it| led.contains(&it.0)));
@@ -126,13 +126,13 @@ impl QuotaUsage {
         parts.extend(reported.into_iter().map(|(key, bytes)| (key, (bytes, now))));
         let limited = BTreeSet::from_iter(quotas.sizes.keys().map(|prefix| xxh3_64(prefix)));
         parts.retain(|(prefix, partition), (_, at)| {
-            limited.contains(prefix) && layout.is_leaf(*partition) && now - *at < REMEMBERED
+            limited.contains(prefix) && layout.is_leaf(*partition) && now - *at < REPORT_TTL
         });
         parts.iter().for_each(|((prefix, _), (bytes, _))| add(*prefix, *bytes));
         *self.sizes.write() = sums;
     }
 
-    /// Forgets what a user has used once its quota has changed, so that a raised rate applies at once.
+    /// Resets a user's rate limiter once its quota has changed, so that a raised rate applies at once.
     pub(super) fn reset_changed_rates(&self, before: &Quotas, now: &Quotas) {
         let unchanged = |user: &str| {
             now.rates.get(user).is_some_and(|rate| before.rates.get(user) == Some(rate))
@@ -227,8 +227,8 @@ mod tests {
         };
         assert_eq!(sum(&layout, &[&[(0, 50)], &[(1, 30)]]), 80);
         assert_eq!(sum(&layout, &[&[(0, 50), (1, 30)], &[(1, 30)]]), 80, "two report it");
-        assert_eq!(sum(&layout, &[&[(0, 50)]]), 80, "nobody reports it");
-        tokio::time::advance(REMEMBERED).await;
+        assert_eq!(sum(&layout, &[&[(0, 50)]]), 80, "no node reports it");
+        tokio::time::advance(REPORT_TTL).await;
         assert_eq!(sum(&layout, &[&[(0, 50)]]), 50, "its keys may have been deleted by now");
 
         let [left, right] = layout.children(PartitionId(0));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lock_without_a_value_is_spared_and_not_by_a_quota_for_locks() {
+    fn only_empty_locks_are_exempt_except_from_a_lock_quota() {
         for (prefix, key, value, admitted) in [
             ("", "_locks/a", "", true),
             ("", "_locks/a", "holder", false),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_prefix_takes_only_a_new_state_of_an_existing_job() {
+    fn a_full_prefix_accepts_only_state_changes_of_existing_jobs() {
         let usage = QuotaUsage::default();
         let quotas = Quotas { sizes: [(b"_".into(), 0)].into(), ..Quotas::default() };
         let admits = |operation| {

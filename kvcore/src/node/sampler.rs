@@ -1,4 +1,4 @@
-//! Samples client operations for `distkv top`. It costs one atomic load per request while nobody samples.
+//! Samples client operations for `distkv top`. It costs one atomic load per request while inactive.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use crate::rpc::Origin;
 use crate::rpc::message::Execute;
 use crate::rpc::operation::{Effect, each_effect};
-use crate::types::{Error, Kind, Result, Seam};
+use crate::types::{Environment, Error, Kind, Result};
 
 /// The operations that one sample keeps.
-const KEPT: usize = 10_000;
-/// Samples that are taken at once.
-const SAMPLES: usize = 4;
-/// Longer keys are cut in reports.
+const RESERVOIR_SIZE: usize = 10_000;
+/// The maximum number of concurrent samples.
+const MAX_SAMPLES: usize = 4;
+/// Longer keys are truncated in reports.
 pub(super) const KEY_BYTES: usize = 256;
 
 /// One operation on one key.
@@ -46,9 +46,9 @@ impl Sampler {
         {
             let mut samples = self.samples.lock();
             samples.retain(|sample| sample.strong_count() > 0);
-            if samples.len() >= SAMPLES {
+            if samples.len() >= MAX_SAMPLES {
                 let message = "too many samples are being taken; wait for one to end";
-                return Err(Error::new(Kind::Overloaded, message).with("limit", SAMPLES));
+                return Err(Error::new(Kind::Overloaded, message).with("limit", MAX_SAMPLES));
             }
             samples.push(Arc::downgrade(&sample));
             self.active.store(true, Ordering::Relaxed);
@@ -57,7 +57,7 @@ impl Sampler {
         Ok(std::mem::take(&mut *sample.lock()))
     }
 
-    pub(super) fn record(&self, origin: &Origin, execute: &Execute, seam: &Seam) {
+    pub(super) fn record(&self, origin: &Origin, execute: &Execute, env: &Environment) {
         if !self.active.load(Ordering::Relaxed) {
             return;
         }
@@ -65,7 +65,7 @@ impl Sampler {
         samples.retain(|sample| {
             let Some(sample) = sample.upgrade() else { return false };
             let mut sample = sample.lock();
-            each_effect(execute, &mut |key, effect| sample.offer(origin, key, effect, seam));
+            each_effect(execute, &mut |key, effect| sample.offer(origin, key, effect, env));
             true
         });
         self.active.store(!samples.is_empty(), Ordering::Relaxed);
@@ -73,16 +73,16 @@ impl Sampler {
 }
 
 impl Sample {
-    fn offer(&mut self, origin: &Origin, key: &[u8], effect: Effect, seam: &Seam) {
+    fn offer(&mut self, origin: &Origin, key: &[u8], effect: Effect, env: &Environment) {
         self.seen += 1;
         let sampled = || Sampled {
             origin: origin.clone(),
             key: key.get(..KEY_BYTES).unwrap_or(key).to_vec(),
             is_read: effect == Effect::Read,
         };
-        if self.kept.len() < KEPT {
+        if self.kept.len() < RESERVOIR_SIZE {
             self.kept.push(sampled());
-        } else if let Some(slot) = self.kept.get_mut((seam.entropy.next_u64() % self.seen) as usize)
+        } else if let Some(slot) = self.kept.get_mut((env.entropy.next_u64() % self.seen) as usize)
         {
             *slot = sampled();
         }

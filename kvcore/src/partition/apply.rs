@@ -5,48 +5,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 
 use super::backup::Restore;
 use super::entry::Entry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
 use super::readers::{ReadPools, Readers};
-use super::records;
-use super::sessions::{Sessions, Verdict, untimely};
+use super::records::{self, Header};
+use super::sessions::{Sessions, Verdict, deadline_error};
 use super::split::{self, Tracker};
 use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
 use super::{expiry, key_groups, queues};
-use crate::engine::{Batch, Engine, Family, Operation, View, keys};
+use crate::engine::{Batch, Engine, Family, Operation, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::{
-    Bug, Change, Command, Error, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
-    limits, planted,
+    Bug, Change, Command, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
+    injected, limits,
 };
 use crate::wal::Position;
 
-/// What a partition counts.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) revision: Revision,
-    pub(super) time_ms: u64,
-}
-
-impl Header {
-    pub(super) fn read(view: &dyn View, group: GroupId) -> Result<Header> {
-        match view.get(Family::Meta, &keys::state(group))? {
-            None => Ok(Header::default()),
-            Some(bytes) => postcard::from_bytes(&bytes).map_err(|error| {
-                Error::new(Kind::Corruption, "stored partition header does not parse")
-                    .with("group", group)
-                    .because(error)
-            }),
-        }
-    }
-}
-
-/// The state of one partition, as far as it is not simply in the engine.
+/// The in-memory part of a partition's state machine.
 pub(super) struct Partition {
     pub(super) group: GroupId,
     pub(super) engine: Arc<dyn Engine>,
@@ -59,30 +38,30 @@ pub(super) struct Partition {
     pub(super) restore: Restore,
     pub(super) split: split::apply::Record,
     pub(super) tracker: Tracker,
-    /// That of the header, for who proposes.
+    /// Shares the header's time with the proposer.
     log_time: LogTime,
     pub(super) sessions: Sessions,
     pub(super) key_groups: key_groups::apply::Record,
-    pub(super) shared_key_groups: key_groups::Shared,
+    pub(super) shared_key_groups: key_groups::apply::Shared,
     pub(super) unwritten: Unwritten,
     readers: Readers,
-    /// Stored revisions of the keys that the batch under construction depends on.
+    /// Stored revisions of the keys that the pending batch depends on.
     prefetched: HashMap<Vec<u8>, Stored>,
 }
 
-/// The revisions of the keys that the batch under construction changes; 0 for one that it removes. Looked up in the batch
-/// when somebody asks: most commands have no condition.
+/// The revisions of the keys changed by the pending batch; 0 for a deleted key. Built lazily, because most commands
+/// have no condition.
 #[derive(Default)]
 pub(super) struct Unwritten {
     keys: HashMap<Vec<u8>, Stored>,
-    /// How many of the batch's operations are noted.
-    noted: usize,
+    /// The number of batch operations indexed so far.
+    indexed: usize,
 }
 
 impl Unwritten {
     /// The keys that the batch changes, by engine key.
-    pub(super) fn of(&mut self, batch: &Batch) -> &HashMap<Vec<u8>, Stored> {
-        for operation in batch.operations_from(self.noted) {
+    pub(super) fn changed_by(&mut self, batch: &Batch) -> &HashMap<Vec<u8>, Stored> {
+        for operation in batch.operations_from(self.indexed) {
             let (key, stored) = match operation {
                 Operation::Put { family: Family::Data, key, value } => {
                     (key, Stored::present(value).unwrap_or(Stored::ABSENT))
@@ -92,7 +71,7 @@ impl Unwritten {
             };
             self.keys.insert(key.to_vec(), stored);
         }
-        self.noted = batch.len();
+        self.indexed = batch.len();
         &self.keys
     }
 }
@@ -127,7 +106,7 @@ impl Partition {
         }
     }
 
-    /// See [`Layout::limit_doublings`](crate::types::Layout::limit_doublings).
+    /// Multiplies the capacity limits by `2^doublings`, for a cluster with few, large partitions.
     pub(super) fn with_limit_doublings(mut self, doublings: u32) -> Partition {
         self.deletions = Deletions::new(doublings);
         self.sessions.limit_doublings = doublings;
@@ -146,21 +125,21 @@ impl Partition {
         )
     }
 
-    /// How far log time has come, from now on.
+    /// A handle that follows the applied log time.
     pub(super) fn log_time(&self) -> LogTime {
         self.log_time.clone()
     }
 
     pub(super) fn advance_time(&mut self, time_ms: u64) {
         self.header.time_ms = self.header.time_ms.max(time_ms);
-        self.log_time.reached(self.header.time_ms);
+        self.log_time.set(self.header.time_ms);
     }
 
     pub(super) fn was_written(&self) -> bool {
         self.header.revision >= self.split.step()
     }
 
-    /// Raises the revision counter to at least this, and keeps its remainder.
+    /// Raises the revision counter to at least `revision`, keeping its remainder modulo the split step.
     pub(super) fn raise_revision(&mut self, revision: Revision) {
         let missing = revision.saturating_sub(self.header.revision);
         self.header.revision += missing.next_multiple_of(self.split.step());
@@ -171,11 +150,11 @@ impl Partition {
         Ok(())
     }
 
-    /// The state of a key, including the batch under construction.
+    /// The state of a key, including the pending batch.
     pub(super) fn stored(&mut self, key: &[u8], batch: &Batch) -> Result<Stored> {
         let key = keys::data(self.group, key);
-        if let Some(stored) = self.unwritten.of(batch).get(&key)
-            && !planted(Bug::BlindCommands)
+        if let Some(stored) = self.unwritten.changed_by(batch).get(&key)
+            && !injected(Bug::BlindCommands)
         {
             return Ok(*stored);
         }
@@ -241,7 +220,7 @@ impl Partition {
         self.index_job(key, Some(value), batch)?;
         let (group, written_by) = (keys::data_prefix(self.group), revision.to_le_bytes());
         batch.put_pieces(Family::Data, &[&group, key], &[&written_by, value]);
-        self.journal.note(key, Some(value), revision);
+        self.journal.record(key, Some(value), revision);
         Ok(())
     }
 
@@ -255,7 +234,7 @@ impl Partition {
         self.index_job(key, None, batch)?;
         batch.delete(Family::Data, keys::data(self.group, key));
         self.deletions.push(key);
-        self.journal.note(key, None, revision);
+        self.journal.record(key, None, revision);
         self.clear_expiries(key, revision, batch)
     }
 
@@ -278,7 +257,7 @@ impl Partition {
     }
 
     fn refuses_all(&self) -> bool {
-        self.split.sealed && !planted(Bug::ServingParent)
+        self.split.sealed && !injected(Bug::ServingParent)
     }
 
     fn run(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
@@ -288,20 +267,20 @@ impl Partition {
         if !command.mutation.has_session() {
             return self.change(command, batch);
         }
-        self.sessions.forget(command, batch)?;
-        match self.sessions.judge(command, self.header.time_ms) {
-            Verdict::Known(outcome) => return Ok(outcome),
+        self.sessions.discard_acknowledged(command, batch)?;
+        match self.sessions.classify(command, self.header.time_ms) {
+            Verdict::Duplicate(outcome) => return Ok(outcome),
             Verdict::Refused(kind) => {
-                // Whoever asks for the first time may ask again, with a deadline that fits.
+                // Return log time, so that a first attempt can be retried with a valid deadline.
                 let now_ms = self.header.time_ms;
-                let revision = untimely(command, now_ms).map(|_| now_ms);
+                let revision = deadline_error(command, now_ms).map(|_| now_ms);
                 return Ok(Outcome::Refused { code: kind.code(), revision });
             }
             Verdict::Fresh => {}
         }
         let outcome = self.change(command, batch)?;
         if !matches!(outcome, Outcome::Contended) {
-            self.sessions.remember(command, outcome.clone(), batch)?;
+            self.sessions.cache_response(command, outcome.clone(), batch)?;
         }
         Ok(outcome)
     }
@@ -322,7 +301,7 @@ impl Apply for Partition {
         let view = self.engine.view()?;
         self.deletions.skip(1);
         self.header = Header::read(view.as_ref(), self.group)?;
-        self.log_time.reached(self.header.time_ms);
+        self.log_time.set(self.header.time_ms);
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
         self.expiry.load(view.as_ref(), self.group)?;
         self.journal.load(view.as_ref())?;
@@ -335,7 +314,7 @@ impl Apply for Partition {
 
     fn prefetch<'a>(&'a mut self, payloads: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let needed = prefetch::Needed::by(payloads)?;
+            let needed = prefetch::ReadSet::from_entries(payloads)?;
             self.prefetched = needed.revisions(&self.engine, &self.readers, self.group).await?;
             if self.expiry.used {
                 self.expiry.records =
@@ -382,25 +361,6 @@ impl Apply for Partition {
             self.journal.feed.end_polls();
         }
     }
-}
-
-/// Bytes of the revision, behind which a value is stored.
-pub(super) const REVISION: usize = size_of::<Revision>();
-
-/// A value as it is stored: the value, without copying it, and its revision.
-pub(super) fn parse_stored(mut stored: Bytes) -> Result<(Bytes, Revision)> {
-    let (revision, _) = split_stored(&stored)?;
-    // A slice would allocate a reference count.
-    bytes::Buf::advance(&mut stored, REVISION);
-    Ok((stored, revision))
-}
-
-/// The revision and the value of a stored value.
-pub(super) fn split_stored(stored: &[u8]) -> Result<(Revision, &[u8])> {
-    let (revision, value) = stored
-        .split_first_chunk::<REVISION>()
-        .ok_or_else(|| Error::new(Kind::Corruption, "stored value has no revision"))?;
-    Ok((u64::from_le_bytes(*revision), value))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Elapsed time: the replicated clock by which keys and leases expire. It never runs ahead of real time.
 //!
 //! Entries that need the time carry a reading of the leader's monotonic clock. Between two readings of one clock, elapsed
-//! time grows by their difference, also across a restart. From one clock to another it grows by as long as the new leader
-//! has known the old reading. A stamp counts only in the term in which it was made, so stamps of different leaders are
-//! logged in the order in which they were made.
+//! time grows by their difference, even across a restart. When the clock changes, it grows by the time since the new
+//! leader applied the old reading. A stamp is valid only in the term that created it, so stamps of different leaders
+//! are logged in creation order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::types::{Bug, Clock, ReplicaId, Seam, planted};
+use crate::types::{Bug, Clock, Environment, ReplicaId, injected};
 
 /// The bounds of the period at which an idle leader logs the time.
 const SHORTEST_TICK: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ impl Elapsed {
             Some(last) if last.clock == reading.clock && last.micros <= reading.micros => {
                 reading.micros - last.micros
             }
-            // Entries of one leader may overtake each other on their way into the log.
+            // One leader's entries may be logged out of order.
             Some(last) if last.clock == reading.clock && last.run == reading.run => return self,
             last => since.filter(|(known, _)| Some(*known) == last).map_or(0, |(_, micros)| micros),
         };
@@ -84,7 +84,7 @@ impl Applied {
     }
 }
 
-/// Makes the stamps of one replica.
+/// Creates a replica's stamps.
 #[derive(Clone)]
 pub(super) struct Stamper {
     applied: Applied,
@@ -95,11 +95,11 @@ pub(super) struct Stamper {
 }
 
 impl Stamper {
-    pub(super) fn new(applied: Applied, seam: &Seam, replica: ReplicaId) -> Stamper {
-        let run = seam.entropy.next_u64();
+    pub(super) fn new(applied: Applied, env: &Environment, replica: ReplicaId) -> Stamper {
+        let run = env.entropy.next_u64();
         // Clones of a virtual machine share a boot id, but not a replica.
-        let clock = seam.clock.boot().map_or(run, |boot| boot ^ replica.0).to_le_bytes();
-        let (source, run) = (seam.clock.clone(), run.to_le_bytes());
+        let clock = env.clock.boot().map_or(run, |boot| boot ^ replica.0).to_le_bytes();
+        let (source, run) = (env.clock.clone(), run.to_le_bytes());
         Stamper { applied, source, clock, run, started: Instant::now() }
     }
 
@@ -109,7 +109,7 @@ impl Stamper {
     }
 
     fn stamp_after(&self, (elapsed, ago): (Elapsed, Duration), term: u64) -> Stamp {
-        let now = match planted(Bug::EarlyExpiry) {
+        let now = match injected(Bug::EarlyExpiry) {
             true => Duration::from_millis(self.source.wall_ms()),
             false => self.source.monotonic(),
         };
@@ -117,13 +117,13 @@ impl Stamper {
         Stamp { term, reading, since: elapsed.last.map(|last| (last, micros(ago))) }
     }
 
-    /// What elapsed time would be after a stamp made now.
+    /// The elapsed time that a stamp created now would yield.
     pub(super) fn now(&self) -> u64 {
         let applied = self.applied.get();
         applied.0.advanced(self.stamp_after(applied, 0)).micros
     }
 
-    /// Whether the time should be logged. What has passed since the last stamp is lost to a leader that starts later.
+    /// Whether the time should be logged. Time since the last stamp is lost to a leader that starts later.
     pub(super) fn tick_is_due(&self) -> bool {
         let (elapsed, ago) = self.applied.get();
         elapsed.last.is_none_or(|last| last.clock != self.clock)
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn an_overtaken_stamp_is_not_counted_twice() {
+    fn out_of_order_stamp_is_not_counted_twice() {
         let stamps = [100, 300, 200, 400].map(|micros| (reading(1, 1, micros), None));
         assert_eq!(after(&stamps), 300);
     }
 
     #[test]
-    fn another_clock_counts_only_the_time_since_it_knew_the_last_stamp() {
+    fn new_clock_adds_only_the_time_since_the_last_stamp_was_applied() {
         let (first, second, other) = (reading(1, 1, 0), reading(1, 1, 10), reading(2, 2, 1 << 50));
         assert_eq!(after(&[(first, None), (second, None), (other, Some((second, 7)))]), 17);
         assert_eq!(after(&[(first, None), (second, None), (other, Some((first, 17)))]), 10);

@@ -8,20 +8,20 @@ use crate::types::expiry::Expiries;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{Command, Error, Kind, Mutation, Result};
 
-/// The first byte of each entry. A replica that meets a larger one stops rather than guess.
+/// The format byte that starts each entry. A replica stops on an unknown format.
 pub(super) const FORMAT: u8 = 2;
-/// That of an entry that has a batch among its commands; for the rest it is the same.
+/// The format of entries that contain a batch command. The encoding is the same.
 pub(super) const WITH_BATCHES: u8 = 3;
-/// That of an entry above feature level 0. The level follows, then the same as in the others.
+/// The format of entries above feature level 0. A level byte precedes the usual encoding.
 pub(super) const WITH_LEVEL: u8 = 4;
 
-/// One log entry: commands that were waiting together. `B` holds keys and values, as in a [`Command`].
+/// One log entry: a batch of commands. `B` holds keys and values, as in a [`Command`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct Entry<B = Bytes> {
-    /// The feature level whose rules apply to it. In the entry, so that all replicas switch at the same index.
+    /// The feature level to apply it at. Stored in the entry so that all replicas switch at the same index.
     #[serde(skip)]
     pub(super) level: FeatureLevel,
-    /// What time it was for the leader when it proposed the entry; log time is the largest seen.
+    /// The leader's time at proposal. Log time is the maximum of these.
     pub(super) time_ms: u64,
     pub(super) commands: Vec<Command<B>>,
     /// Set if a command needs elapsed time.
@@ -36,7 +36,7 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
     pub(super) fn encode(&self) -> Result<Bytes> {
         let batches = |command: &Command<B>| matches!(command.mutation, Mutation::Batch { .. });
         let format = if self.commands.iter().any(batches) { WITH_BATCHES } else { FORMAT };
-        // The log keeps it for long: room that is found by doubling would stay unused, and be half of it.
+        // Preallocate: the log retains the buffer, and growth by doubling could waste half of it.
         let weight = |command: &Command<B>| 64 + command.mutation.weight();
         let mut bytes = Vec::with_capacity(16 + self.commands.iter().map(weight).sum::<usize>());
         match self.level {
@@ -66,7 +66,7 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
 }
 
 impl<'a> Entry<&'a [u8]> {
-    /// What was encoded. Keys and values stay where they are.
+    /// Decodes an entry, borrowing its keys and values.
     pub(super) fn decode(payload: &'a [u8]) -> Result<Entry<&'a [u8]>> {
         let (level, rest) = match payload {
             [FORMAT | WITH_BATCHES, rest @ ..] => (0, rest),

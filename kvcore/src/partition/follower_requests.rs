@@ -1,4 +1,4 @@
-//! A leader's answers to followers that serve reads: the read index, and read leases.
+//! Handles requests from followers that serve reads: the read index, and read leases.
 
 use prometheus::Histogram;
 
@@ -7,33 +7,33 @@ use crate::rpc::{Pool, message};
 use crate::types::Result;
 
 impl Replica {
-    /// How far another replica must have applied the log to answer linearizable reads, if this one leads.
+    /// The index that a follower must apply before serving linearizable reads.
     ///
     /// # Errors
     /// `Unavailable` if it does not lead; as [`Group::read_index`](crate::raft::Group::read_index).
     pub async fn read_index(&self) -> Result<u64> {
         self.term()?;
         // Not `confirm`: a follower needs the commit index, because reads here see an entry before it counts as applied.
-        let index = self.barrier.pass().await?;
-        self.group().tell(index);
+        let index = self.barrier.wait().await?;
+        self.group().announce_commit(index);
         Ok(index)
     }
 
-    /// Answers a follower's request for a read lease, or for its release.
+    /// Handles a follower's request for a read lease, or for its release.
     pub(crate) async fn grant_read_lease(
         &self,
-        asked: message::AskReadLease,
+        request: message::AskReadLease,
         pool: &Pool,
         waits: &Histogram,
     ) -> Result<message::ReadLease> {
-        if asked.release {
-            self.group().revoke_read_lease(asked.holder).await;
+        if request.release {
+            self.group().revoke_read_lease(request.holder).await;
             return Ok(message::ReadLease::default());
         }
-        let granted = self.group().grant_read_lease(asked.holder, pool, waits).await?;
+        let granted = self.group().grant_read_lease(request.holder, pool, waits).await?;
         // The group's clock does not count a suspend.
         match self.lease.holds(granted.term) {
-            true => Ok(message::ReadLease { elapsed_us: self.elapsed_time(), ..granted }),
+            true => Ok(message::ReadLease { elapsed_us: self.sweeper.elapsed_time(), ..granted }),
             false => Err(self.not_the_leader()),
         }
     }

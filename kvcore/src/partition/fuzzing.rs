@@ -5,38 +5,38 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::entry::Entry;
-use super::{apply, elapsed, expiry, records, sessions, split, transactions, watch};
+use super::{elapsed, expiry, records, sessions, split, transactions, watch};
 use crate::types::{Error, Kind, Result};
 
-/// Reads a record, and writes it anew.
+/// Decodes and re-encodes a record.
 pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
-/// All records of this floor that lie on disk.
+/// One function per on-disk record type of this layer.
 pub const RECORDS: [Rewrite; 12] = [
     |bytes| Entry::decode(bytes)?.encode(),
-    rewrite::<apply::Header>,
+    rewrite::<records::Header>,
     rewrite_owned::<sessions::Header>,
     rewrite_owned::<sessions::Record>,
     |bytes| Ok(transactions::apply::Record::decode(bytes)?.encode()?.into()),
     rewrite::<elapsed::Elapsed>,
-    rewrite::<expiry::apply::Record>,
+    rewrite::<expiry::record::Record>,
     rewrite_owned::<expiry::LeaseState>,
-    rewrite::<watch::apply::Header>,
+    rewrite::<watch::format::Header>,
     |bytes| {
         let (filter, history, owner) = watch::history::decode(bytes)?;
         Ok(watch::history::encode(&filter, history, owner)?.into())
     },
     |bytes| {
-        let changes = watch::apply::changes(bytes)?;
+        let changes = watch::format::changes(bytes)?;
         Ok(changes.iter().map(records::encode).collect::<Result<Vec<_>>>()?.concat().into())
     },
     rewrite::<split::apply::Record>,
 ];
 
 fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {
-    let damaged = |error| Error::new(Kind::Corruption, "the record does not parse").because(error);
-    let record: T = postcard::from_bytes(bytes).map_err(damaged)?;
-    postcard::to_stdvec(&record).map(Bytes::from).map_err(damaged)
+    let corrupt = |error| Error::new(Kind::Corruption, "the record does not parse").because(error);
+    let record: T = postcard::from_bytes(bytes).map_err(corrupt)?;
+    postcard::to_stdvec(&record).map(Bytes::from).map_err(corrupt)
 }
 
 fn rewrite_owned<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {

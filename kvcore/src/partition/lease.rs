@@ -12,39 +12,39 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::raft::Group;
-use crate::types::Seam;
+use crate::types::Environment;
 
-/// So much the clocks of one machine may be apart from one look to the next.
-const SLACK: Duration = Duration::from_millis(20);
+/// The tolerated drift between the two local clocks from one check to the next.
+const MAX_DRIFT: Duration = Duration::from_millis(20);
 
-/// The lease of one replica, should it lead.
+/// A replica's leader lease.
 pub(super) struct Lease {
     group: Group,
-    seam: Seam,
+    env: Environment,
     clocks: Mutex<Clocks>,
 }
 
-/// What the two clocks showed when they were last looked at together.
+/// Both clock readings at the last check.
 #[derive(Clone, Copy)]
 struct Clocks {
     running: Instant,
     boot: Duration,
-    /// Until then a lease may stem from before the machine slept.
-    doubtful: Option<Instant>,
+    /// Until this time, the lease may predate a system suspend.
+    untrusted_until: Option<Instant>,
 }
 
 impl Clocks {
-    /// Takes note of the time. Whether a lease that is `lease` long at most may be trusted.
-    fn look(&mut self, running: Instant, boot: Duration, lease: Duration) -> bool {
+    /// Records both readings. Returns whether a lease of at most `lease` can be trusted.
+    fn observe(&mut self, running: Instant, boot: Duration, lease: Duration) -> bool {
         let ran = running.saturating_duration_since(self.running);
-        if boot.saturating_sub(self.boot) > ran + SLACK {
-            self.doubtful = Some(running + lease);
+        if boot.saturating_sub(self.boot) > ran + MAX_DRIFT {
+            self.untrusted_until = Some(running + lease);
         }
         (self.running, self.boot) = (running, boot);
-        match self.doubtful {
+        match self.untrusted_until {
             Some(until) if running < until => false,
             _ => {
-                self.doubtful = None;
+                self.untrusted_until = None;
                 true
             }
         }
@@ -52,26 +52,26 @@ impl Clocks {
 }
 
 impl Lease {
-    pub(super) fn new(group: Group, seam: Seam) -> Lease {
+    pub(super) fn new(group: Group, env: Environment) -> Lease {
         let clocks =
-            Clocks { running: Instant::now(), boot: seam.clock.monotonic(), doubtful: None };
-        Lease { group, seam, clocks: Mutex::new(clocks) }
+            Clocks { running: Instant::now(), boot: env.clock.monotonic(), untrusted_until: None };
+        Lease { group, env, clocks: Mutex::new(clocks) }
     }
 
-    /// The term in which the replica leads by its lease, once it has applied all that anybody may have seen.
+    /// The term of a valid lease, once every entry that a client may have observed is applied.
     pub(super) async fn term(&self) -> Option<u64> {
-        if self.awake() { self.group.leads_by_lease().await } else { None }
+        if self.no_recent_suspend() { self.group.leads_by_lease().await } else { None }
     }
 
     /// Whether the lease of that term still holds.
     pub(super) fn holds(&self, term: u64) -> bool {
-        self.awake() && self.group.leads_by_lease_in(term)
+        self.no_recent_suspend() && self.group.leads_by_lease_in(term)
     }
 
-    /// Whether the machine has not slept since the lease began.
-    fn awake(&self) -> bool {
-        let boot = self.seam.clock.monotonic();
-        self.clocks.lock().look(Instant::now(), boot, self.group.lease())
+    /// Whether the machine has not been suspended since the lease began.
+    fn no_recent_suspend(&self) -> bool {
+        let boot = self.env.clock.monotonic();
+        self.clocks.lock().observe(Instant::now(), boot, self.group.lease())
     }
 }
 
@@ -80,16 +80,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_of_before_the_machine_slept_is_not_trusted() {
+    fn lease_from_before_a_suspend_is_not_trusted() {
         let (start, lease) = (Instant::now(), Duration::from_millis(700));
         let ms = Duration::from_millis;
-        let mut clocks = Clocks { running: start, boot: ms(5000), doubtful: None };
-        assert!(clocks.look(start + ms(100), ms(5100), lease));
-        assert!(clocks.look(start + ms(200), ms(5215), lease), "a little apart");
-        // It slept for ten seconds, of which the running clock knows nothing.
-        assert!(!clocks.look(start + ms(300), ms(15_300), lease));
-        assert!(!clocks.look(start + ms(900), ms(15_900), lease));
-        assert!(clocks.look(start + ms(1000), ms(16_000), lease), "it must be a new one by now");
-        assert!(clocks.look(start + ms(1100), ms(16_100), lease));
+        let mut clocks = Clocks { running: start, boot: ms(5000), untrusted_until: None };
+        assert!(clocks.observe(start + ms(100), ms(5100), lease));
+        assert!(clocks.observe(start + ms(200), ms(5215), lease), "drift within tolerance");
+        // A ten-second suspend, which Raft's clock does not count.
+        assert!(!clocks.observe(start + ms(300), ms(15_300), lease));
+        assert!(!clocks.observe(start + ms(900), ms(15_900), lease));
+        assert!(clocks.observe(start + ms(1000), ms(16_000), lease), "the old lease has expired");
+        assert!(clocks.observe(start + ms(1100), ms(16_100), lease));
     }
 }

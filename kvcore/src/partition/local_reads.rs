@@ -15,7 +15,7 @@ use crate::types::{Clock, Error, Kind, Result};
 
 /// Renewals end after this long without a read.
 const IDLE: Duration = Duration::from_secs(5);
-/// How long a read waits for entries to commit before it asks the leader.
+/// How long a read waits for entries to commit before falling back to the leader.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(20);
 /// A later grant would have expired.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -28,7 +28,7 @@ pub(crate) struct LocalReads {
     holder: Arc<Holder>,
     /// The task that renews; `None` once the replica is stopping.
     task: Mutex<Option<JoinSet<()>>>,
-    /// The last index that a read has waited for in vain. Later reads do not wait for it.
+    /// The last index for which a read timed out. Later reads do not wait for it.
     stalled: AtomicU64,
 }
 
@@ -51,7 +51,7 @@ impl LocalReads {
         }
     }
 
-    /// Records a read at this follower, and asks for a lease in the background. Returns whether it has one now.
+    /// Records a read at this follower, and requests a lease in the background. Returns whether it has one now.
     pub(crate) fn request(&self) -> bool {
         let Holder { used, renewing, .. } = &*self.holder;
         // Loads first, so that concurrent readers do not write to the same cache line.
@@ -80,7 +80,7 @@ impl LocalReads {
     /// With a lease, waits until everything that was committed before the call is applied here. Returns whether it has one.
     ///
     /// # Errors
-    /// `Unavailable` if that takes too long, so that the leader should answer.
+    /// `Unavailable` on timeout; the leader should then serve the read.
     pub(super) async fn catch_up(&self) -> Result<bool> {
         let Some(index) = self.lease().map(|lease| lease.index) else { return Ok(false) };
         let group = &self.holder.group;
@@ -99,18 +99,19 @@ impl LocalReads {
         Some(self.lease()?.elapsed_us.saturating_add(micros(EXPIRY_MARGIN)))
     }
 
-    /// Ends local reads for good.
+    /// Stops local reads permanently.
     pub(super) async fn stop(&self) {
         let task = self.task.lock().take();
         task.unwrap_or_default().shutdown().await;
         self.holder.group.read_lease().revoke();
     }
 
-    /// Also tells the leader, so that writes do not wait for the lease to expire. The node must still answer requests.
+    /// Stops, and notifies the leader so that writes need not wait for the lease to expire. The node must still be
+    /// serving requests.
     pub(crate) async fn release(&self) {
         self.stop().await;
         if self.holder.renewing.load(Ordering::Relaxed) {
-            drop(self.holder.ask(true).await);
+            drop(self.holder.call_leader(true).await);
         }
     }
 }
@@ -119,9 +120,9 @@ impl Holder {
     async fn renew(self: Arc<Self>) {
         let mut last_read = Instant::now();
         while last_read.elapsed() < IDLE && !self.group.leads() {
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             let accept = self.group.read_lease().request(self.clock.monotonic());
-            let pause = match self.ask(false).await {
+            let pause = match self.call_leader(false).await {
                 Ok(lease) => {
                     accept(&lease);
                     Duration::from_micros(lease.duration_us.into()) / 3
@@ -131,16 +132,16 @@ impl Holder {
                     if error.kind() == Kind::Unsupported { IDLE } else { RETRY }
                 }
             };
-            tokio::time::sleep_until(asked + pause).await;
+            tokio::time::sleep_until(requested_at + pause).await;
             if self.used.swap(false, Ordering::Relaxed) {
                 last_read = Instant::now();
             }
         }
-        drop(self.ask(true).await);
+        drop(self.call_leader(true).await);
         self.renewing.store(false, Ordering::Relaxed);
     }
 
-    async fn ask(&self, release: bool) -> Result<message::ReadLease> {
+    async fn call_leader(&self, release: bool) -> Result<message::ReadLease> {
         let (tag, leader) = (self.group.tag(), self.group.leader());
         let (leader, node) = leader
             .filter(|(leader, _)| *leader != tag.replica && self.group.votes())

@@ -23,12 +23,12 @@ pub(super) struct LogHistory {
     log_time: LogTime,
     time: ClusterTime,
     clock: Arc<dyn Clock>,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Observations>>,
 }
 
 #[derive(Default)]
-struct Seen {
-    /// The applied log time at the last look.
+struct Observations {
+    /// The applied log time at the last observation.
     log_ms: u64,
     /// Ascending in both fields.
     samples: Vec<Sample>,
@@ -45,8 +45,8 @@ impl LogHistory {
         LogHistory { log_time, time, clock, seen: Arc::default() }
     }
 
-    /// Samples log time, and returns it as it would be by now if it is ahead of the leader's clock. To be called at least
-    /// once a second.
+    /// Samples log time and returns its extrapolated value, which is meaningful if it is ahead of the leader's clock.
+    /// Call at least once a second.
     pub(super) fn observe(&self) -> u64 {
         let seen = &mut *self.seen.lock();
         let (log_ms, at) = (self.log_time.get(), self.clock.monotonic());
@@ -54,7 +54,7 @@ impl LogHistory {
             None => seen.add(Sample { log_ms: log_ms.max(self.time.now_ms()), at }),
             Some(last) if log_ms != seen.log_ms => {
                 let predicted = last.log_ms.saturating_add(millis(at.saturating_sub(last.at)));
-                // A replica that catches up applies old entries, which say nothing about the present.
+                // A replica that catches up applies old entries, whose times are not current.
                 let present = self.time.now_ms().min(self.clock.wall_ms());
                 if log_ms.abs_diff(predicted) > TOLERANCE_MS
                     && log_ms.saturating_add(TOLERANCE_MS) >= present
@@ -65,7 +65,7 @@ impl LogHistory {
             Some(_) => {}
         }
         seen.log_ms = log_ms;
-        self.log_time.advanced(at)
+        self.log_time.extrapolate(at)
     }
 
     /// How long ago log time had that value.
@@ -85,7 +85,7 @@ impl LogHistory {
     }
 }
 
-impl Seen {
+impl Observations {
     fn add(&mut self, latest: Sample) {
         self.samples.retain(|sample| sample.log_ms < latest.log_ms);
         self.samples.push(latest);
@@ -116,14 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_is_no_part_of_an_age() {
+    fn ages_exclude_jumps() {
         let (clock, log_time, history) = start();
         for log_ms in [NOW + 5_000, NOW + HOUR, NOW + HOUR + 4_500] {
-            clock.pass(5_000);
-            log_time.reached(log_ms);
+            clock.advance(5_000);
+            log_time.set(log_ms);
             history.observe();
         }
-        clock.pass(10_000);
+        clock.advance(10_000);
         let ages = [NOW + 5_000, NOW + HOUR - 1, NOW + HOUR].map(|it| history.age(it).as_secs());
         assert_eq!(ages, [20, 15, 15]);
         assert_eq!(history.observe(), NOW + HOUR + 4_500 + 9_000);
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn entries_that_are_applied_late_keep_their_age() {
         let (_, log_time, history) = start();
-        log_time.reached(NOW - HOUR);
+        log_time.set(NOW - HOUR);
         assert_eq!(history.age(NOW - HOUR), Duration::from_millis(HOUR));
     }
 
@@ -140,9 +140,9 @@ mod tests {
     fn the_samples_are_bounded_and_recent_ages_stay_exact() {
         let (clock, log_time, history) = start();
         for hours in 1..=1000 {
-            log_time.reached(NOW + hours * HOUR);
+            log_time.set(NOW + hours * HOUR);
             history.observe();
-            clock.pass(1_000);
+            clock.advance(1_000);
         }
         assert!(history.seen.lock().samples.len() <= SAMPLES);
         assert_eq!([0, 990].map(|hours| history.age(NOW + hours * HOUR).as_secs()), [1000, 11]);

@@ -20,12 +20,18 @@
 //!
 //! Each key stores an 8-byte revision followed by the value. The partition also stores its revision
 //! counter, its log time, and one record per response that a retry may still need.
+//!
+//! Capacity limits are per partition. A cluster with `partitions="auto"` starts with few partitions, so each
+//! multiplies its limits by `2^limit_doublings` to give the cluster the default total capacity.
 
 mod apply;
 mod backup;
 mod elapsed;
 mod entry;
 mod expiry;
+#[cfg(test)]
+#[path = "fixtures_test.rs"]
+mod fixtures;
 mod follower_requests;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -55,10 +61,14 @@ pub(crate) use apply::state_machine;
 pub use backup::{Export, Importer, Pinned, Summary, commits};
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
+pub use records::Value;
 pub use replica::{Replica, ReplicaOptions};
 pub use split::{Copied, Copier};
 pub use transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 pub use usage::{Amount, Breakdown, UsageQuery};
 pub use verify::{Tally, audit, audit_entry};
-pub use view::{Moment, Pair, Span, Value};
+pub use view::{Pair, ReadView, Span};
 pub use watch::{Polled, Subscribed};
+
+// Released name.
+pub use self::ReadView as Moment;

@@ -1,15 +1,14 @@
-//! Reads the stored revisions and expiries that log entries depend on before they are applied: cache hits inline, misses in parallel.
+//! Prefetches the revisions and expiries that log entries depend on: cache hits inline, misses in parallel.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::apply::split_stored;
 use super::entry::Entry;
-use super::expiry::apply::Record;
+use super::expiry::record::Record;
 use super::readers::Readers;
-use super::records;
+use super::records::{self, split_stored};
 use crate::engine::{Engine, Family, keys};
 use crate::types::command::integer;
 use crate::types::coordination::Coordination;
@@ -17,12 +16,12 @@ use crate::types::expiry::Expiry;
 use crate::types::transaction::Check;
 use crate::types::{Change, GroupId, Mutation, Result, Revision};
 
-/// Into how many parts the misses are split at most.
+/// The maximum number of parallel reads for cache misses.
 const PARTS: usize = 32;
 /// From this many keys on, an expiry skips the cache lookups, which mostly miss, and reads in parts of at least this size.
 const BULK_KEYS: usize = 64;
 
-/// What apply needs to know about a key.
+/// A key's state, as needed to apply commands.
 #[derive(Clone, Copy)]
 pub(super) struct Stored {
     /// 0 if the key is absent.
@@ -46,26 +45,26 @@ impl Stored {
 
 /// The keys that log entries depend on.
 #[derive(Default)]
-pub(super) struct Needed<'a> {
-    /// Those that are checked or incremented.
+pub(super) struct ReadSet<'a> {
+    /// Keys that are checked or incremented.
     checked: Vec<&'a [u8]>,
-    /// Those whose expiry may change as well.
+    /// Keys whose expiry may change as well.
     expiring: Vec<&'a [u8]>,
     /// Whether there is an expiry of many keys.
     bulk: bool,
 }
 
-impl<'a> Needed<'a> {
-    pub(super) fn by(payloads: &'a [Bytes]) -> Result<Needed<'a>> {
-        let mut needed = Needed::default();
+impl<'a> ReadSet<'a> {
+    pub(super) fn from_entries(payloads: &'a [Bytes]) -> Result<ReadSet<'a>> {
+        let mut read_set = ReadSet::default();
         for payload in payloads {
-            Entry::decode(payload)?.commands.into_iter().for_each(|it| needed.add(it.mutation));
+            Entry::decode(payload)?.commands.into_iter().for_each(|it| read_set.add(it.mutation));
         }
-        Ok(needed)
+        Ok(read_set)
     }
 
     fn add(&mut self, mutation: Mutation<&'a [u8]>) {
-        let Needed { checked, expiring, bulk } = self;
+        let ReadSet { checked, expiring, bulk } = self;
         match mutation {
             Mutation::Put { if_revision: None, .. } | Mutation::Complete { .. } => {}
             Mutation::Put { key, .. } | Mutation::Increment { key, .. } => checked.push(key),

@@ -22,63 +22,63 @@ use crate::raft::{Group, Reply};
 use crate::rpc::pacer::{InFlight, MAX_IN_FLIGHT, Pacer};
 use crate::rpc::waits::Wait;
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{Budget, Command, Error, Kind, Outcome, Result, Room};
+use crate::types::{Budget, Command, Error, Kind, MemoryPermit, Outcome, Result};
 
-/// Commands that may wait; beyond that the caller is told to come later.
-const QUEUE: usize = 4096;
-/// Commands in one entry at most.
+/// The maximum number of queued commands.
+const MAX_QUEUED: usize = 4096;
+/// The maximum number of commands per entry.
 const ENTRY_COMMANDS: usize = 256;
-/// Bytes after which an entry takes no further command.
+/// The size at which an entry is full.
 const ENTRY_BYTES: usize = 256 * 1024;
-/// Entries under way at once, as long as they are full: what waits any longer would not make them larger.
+/// Full entries in flight at once. Delaying a full entry cannot improve batching.
 const WINDOW: usize = 4;
-/// Entries of a leader that was cut off that others do not wait for.
-const STRANDED: usize = WINDOW + MAX_IN_FLIGHT;
+/// The maximum number of an isolated leader's pending entries that no longer count against the window.
+const MAX_STALLED: usize = WINDOW + MAX_IN_FLIGHT;
 
-/// What a caller wants to be kept for as long as its command takes up room here.
-pub(super) type Held = Box<dyn Send>;
+/// A caller's guard, retained while its command occupies memory here.
+pub(super) type CallerGuard = Box<dyn Send>;
 
-/// A command with its caller.
-struct Waiting {
+/// A queued command and its reply channel.
+struct Proposal {
     command: Command,
-    answer: oneshot::Sender<Result<Outcome>>,
-    held: Held,
-    _share: Room,
+    reply: oneshot::Sender<Result<Outcome>>,
+    guard: CallerGuard,
+    _permit: MemoryPermit,
 }
 
-/// A place in the queue. It is empty once the command went into an entry, or its caller gave up
-/// before that: without a majority nothing leaves the queue by itself.
-type Place = Arc<Mutex<Option<Waiting>>>;
+/// A queue slot. It is emptied when the command joins an entry, or on cancellation, because the queue does not drain
+/// without a quorum.
+type Slot = Arc<Mutex<Option<Proposal>>>;
 
-/// Empties the place of a caller who gives up.
-struct Claim(Place);
+/// Empties the slot if the call is cancelled.
+struct CancelOnDrop(Slot);
 
-impl Drop for Claim {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         let waiting = self.0.lock().take();
         drop(waiting);
     }
 }
 
-/// The commands of one entry, and what waits for it.
+/// The commands of one entry, with their reply channels.
 #[derive(Default)]
-struct Gathered {
+struct CommandBatch {
     commands: Vec<Command>,
-    answers: Vec<oneshot::Sender<Result<Outcome>>>,
-    held: Vec<Held>,
+    replies: Vec<oneshot::Sender<Result<Outcome>>>,
+    guard: Vec<CallerGuard>,
     bytes: usize,
     /// Whether a command needs elapsed time.
     timed: bool,
 }
 
-impl Gathered {
-    fn add(&mut self, place: &Place) {
-        let Some(Waiting { command, answer, held, .. }) = place.lock().take() else { return };
+impl CommandBatch {
+    fn add(&mut self, slot: &Slot) {
+        let Some(Proposal { command, reply, guard, .. }) = slot.lock().take() else { return };
         self.bytes += command.mutation.weight();
         self.timed |= command.mutation.is_timed();
         self.commands.push(command);
-        self.answers.push(answer);
-        self.held.push(held);
+        self.replies.push(reply);
+        self.guard.push(guard);
     }
 
     fn full(&self) -> bool {
@@ -96,9 +96,9 @@ struct Pause {
 /// Ends a pause when it is dropped.
 pub(super) type Paused = oneshot::Sender<()>;
 
-/// The queue in front of a partition's log. Dropping it ends its task once what waits is done.
+/// A partition's proposal queue. After it is dropped, its task drains the queue and exits.
 pub(super) struct Proposer {
-    queue: mpsc::Sender<Place>,
+    queue: mpsc::Sender<Slot>,
     /// Counts the waiting commands of each owner.
     shares: Budget,
     pauses: mpsc::Sender<Pause>,
@@ -106,13 +106,14 @@ pub(super) struct Proposer {
 }
 
 impl Proposer {
+    /// Starts the task. The queue's capacity is multiplied by `2^limit_doublings`.
     pub(super) fn start(
         group: Group,
         entry_clock: EntryClock,
         stamper: Stamper,
         limit_doublings: u32,
     ) -> Proposer {
-        let limit = QUEUE << limit_doublings;
+        let limit = MAX_QUEUED << limit_doublings;
         let (queue, waiting) = mpsc::channel(limit);
         let level = Arc::<AtomicU8>::default();
         let (pauses, requested) = mpsc::channel(1);
@@ -120,7 +121,7 @@ impl Proposer {
         Proposer { queue, shares: Budget::new(limit), pauses, level }
     }
 
-    /// Keeps new commands waiting in the queue, until a deadline at most. Returns once the entries in flight are applied;
+    /// Keeps new commands waiting in the queue, at most until the deadline. Returns once the entries in flight are applied;
     /// `None` if the deadline comes first.
     pub(super) async fn pause(&self, until: Instant) -> Option<Paused> {
         let ((drained, is_drained), (paused, resumed)) = (oneshot::channel(), oneshot::channel());
@@ -134,33 +135,33 @@ impl Proposer {
         self.level.fetch_max(level, Ordering::Relaxed);
     }
 
-    /// Proposes a command; what it came to. `held` is dropped when neither the queue nor an entry
-    /// under way has the command any more, which may be long after the caller has given up.
+    /// Proposes a command and returns its outcome. `guard` is dropped once the command is neither queued nor in
+    /// flight, which may be long after the call is cancelled.
     ///
     /// # Errors
     /// `Overloaded` if the queue is full; else as [`Group::propose`], and the command's own refusal.
-    pub(super) async fn propose(&self, command: Command, held: Held) -> Result<Outcome> {
-        self.result_of(self.submit(command, held).await?)
+    pub(super) async fn propose(&self, command: Command, guard: CallerGuard) -> Result<Outcome> {
+        self.result_of(self.submit(command, guard).await?)
     }
 
     /// As [`propose`](Proposer::propose), but the command's own refusal is an outcome.
-    pub(super) async fn submit(&self, command: Command, held: Held) -> Result<Outcome> {
+    pub(super) async fn submit(&self, command: Command, guard: CallerGuard) -> Result<Outcome> {
         let full = || {
             let message = "the partition has too many commands waiting; retry later";
             Error::new(Kind::Overloaded, message).with("limit", self.shares.limit())
         };
-        let _share = self.shares.take_for(command.owner, 1).map_err(|_| full())?;
-        let (tell, answer) = oneshot::channel();
-        let place = Arc::new(Mutex::new(Some(Waiting { command, answer: tell, held, _share })));
-        let _claim = Claim(place.clone());
-        self.queue.try_send(place).map_err(|error| match error {
+        let _permit = self.shares.take_for(command.owner, 1).map_err(|_| full())?;
+        let (sender, reply) = oneshot::channel();
+        let slot = Arc::new(Mutex::new(Some(Proposal { command, reply: sender, guard, _permit })));
+        let _cancel = CancelOnDrop(slot.clone());
+        self.queue.try_send(slot).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => full(),
             mpsc::error::TrySendError::Closed(_) => {
                 Error::new(Kind::Unavailable, "the replica is shutting down")
             }
         })?;
         let _waiting = Wait::Log.begin();
-        answer.await.unwrap_or_else(|_| {
+        reply.await.unwrap_or_else(|_| {
             Err(Error::new(
                 Kind::Timeout,
                 "the replica stopped with the command in flight; it may have been applied",
@@ -188,26 +189,26 @@ async fn run(
     mut entry_clock: EntryClock,
     stamper: Stamper,
     level: Arc<AtomicU8>,
-    mut waiting: mpsc::Receiver<Place>,
+    mut waiting: mpsc::Receiver<Slot>,
     mut pauses: mpsc::Receiver<Pause>,
 ) {
-    let (mut under_way, mut stranded) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let (mut in_flight, mut stalled) = (FuturesUnordered::new(), FuturesUnordered::new());
     let (mut window, pacer) = (1, Pacer::default());
     loop {
-        let has_room = under_way.len() < window;
+        let window_open = in_flight.len() < window;
         let next = async {
-            if !has_room {
+            if !window_open {
                 pacer.ready().await;
             }
             waiting.recv().await
         };
         tokio::select! {
-            Some(entry) = under_way.next(), if !under_way.is_empty() => stranded.extend(entry),
-            Some(()) = stranded.next(), if !stranded.is_empty() => {}
+            Some(entry) = in_flight.next(), if !in_flight.is_empty() => stalled.extend(entry),
+            Some(()) = stalled.next(), if !stalled.is_empty() => {}
             Some(Pause { until, drained, resumed }) = pauses.recv() => {
                 let paused = async {
-                    while let Some(entry) = under_way.next().await {
-                        stranded.extend(entry);
+                    while let Some(entry) = in_flight.next().await {
+                        stalled.extend(entry);
                     }
                     if drained.send(()).is_ok() {
                         drop(resumed.await);
@@ -215,51 +216,51 @@ async fn run(
                 };
                 drop(tokio::time::timeout_at(until, paused.boxed()).await);
             }
-            first = next, if (has_room || window == 1) && stranded.len() < STRANDED => {
+            first = next, if (window_open || window == 1) && stalled.len() < MAX_STALLED => {
                 let Some(first) = first else { break };
-                let gathered = gather(&first, &mut waiting);
-                window = if gathered.full() { WINDOW } else { 1 };
-                if !gathered.commands.is_empty() {
+                let batch = collect_batch(&first, &mut waiting);
+                window = if batch.full() { WINDOW } else { 1 };
+                if !batch.commands.is_empty() {
                     let level = level.load(Ordering::Relaxed);
-                    let stamp = gathered.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
-                    let entry = propose(group.clone(), level, entry_clock.now_ms(), stamp, gathered, pacer.begin()).boxed();
+                    let stamp = batch.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
+                    let entry = propose(group.clone(), level, entry_clock.now_ms(), stamp, batch, pacer.begin()).boxed();
                     let leader = group.clone();
-                    under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
+                    in_flight.push(await_entry(group.lease(), move || leader.has_lease(), entry));
                 }
             }
         }
     }
-    while let Some(entry) = under_way.next().await {
-        stranded.extend(entry);
+    while let Some(entry) = in_flight.next().await {
+        stalled.extend(entry);
     }
-    while stranded.next().await.is_some() {}
+    while stalled.next().await.is_some() {}
 }
 
-/// Waits for an entry to be done. The entry itself if its leader was cut off meanwhile, and has had no `lease` for as long as one
-/// lasts: it may be under way for ever, and what comes behind it is refused at once.
-async fn settle(
-    lasts: Duration,
-    lease: impl Fn() -> bool,
+/// Waits for an entry to complete. Returns it unfinished if the leader has no lease after a `lease_duration`: it may
+/// then stay pending forever, and later proposals are rejected at once.
+async fn await_entry(
+    lease_duration: Duration,
+    has_lease: impl Fn() -> bool,
     mut entry: BoxFuture<'static, ()>,
 ) -> Option<BoxFuture<'static, ()>> {
     loop {
-        match tokio::time::timeout(lasts, &mut entry).await {
+        match tokio::time::timeout(lease_duration, &mut entry).await {
             Ok(()) => return None,
-            Err(_) if lease() => {}
+            Err(_) if has_lease() => {}
             Err(_) => return Some(entry),
         }
     }
 }
 
-fn gather(first: &Place, waiting: &mut mpsc::Receiver<Place>) -> Gathered {
-    let mut gathered = Gathered::default();
-    gathered.add(first);
-    while !gathered.full()
+fn collect_batch(first: &Slot, waiting: &mut mpsc::Receiver<Slot>) -> CommandBatch {
+    let mut batch = CommandBatch::default();
+    batch.add(first);
+    while !batch.full()
         && let Ok(next) = waiting.try_recv()
     {
-        gathered.add(&next);
+        batch.add(&next);
     }
-    gathered
+    batch
 }
 
 async fn propose(
@@ -267,27 +268,27 @@ async fn propose(
     level: FeatureLevel,
     time_ms: u64,
     stamp: Option<Stamp>,
-    gathered: Gathered,
+    batch: CommandBatch,
     in_flight: InFlight,
 ) {
     // Timed commands are admitted only after the cluster has reached this level.
     let level = if stamp.is_some() { level.max(level::COORDINATION) } else { level };
-    let Gathered { commands, answers, held, .. } = gathered;
+    let CommandBatch { commands, replies, guard, .. } = batch;
     let proposed = match (Entry { level, time_ms, commands, stamp }).encode() {
         Ok(payload) => {
-            let commands = answers.len();
+            let commands = replies.len();
             let entry = trace_span!(target: "stages", parent: None, "entry", commands);
             group.propose(payload).instrument(entry).await
         }
         Err(error) => Err(error.into_kind(Kind::InvalidArgument)),
     };
-    drop(held);
+    drop(guard);
     let failure = match proposed {
-        Ok(Reply::Outcomes(outcomes)) if outcomes.len() == answers.len() => {
+        Ok(Reply::Outcomes(outcomes)) if outcomes.len() == replies.len() => {
             in_flight.succeeded();
-            for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                // Whoever gave up waiting has its answer in the session.
-                drop(answer.send(match outcome {
+            for (reply, outcome) in replies.into_iter().zip(outcomes) {
+                // If the call was cancelled, the response stays cached in the session.
+                drop(reply.send(match outcome {
                     Outcome::Sealed => Err(Error::sealed()),
                     outcome => Ok(outcome),
                 }));
@@ -297,8 +298,8 @@ async fn propose(
         Ok(_) => Error::internal("unexpected reply type for a log entry"),
         Err(error) => error,
     };
-    for answer in answers {
-        drop(answer.send(Err(failure.again())));
+    for reply in replies {
+        drop(reply.send(Err(failure.duplicate())));
     }
 }
 

@@ -6,43 +6,22 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::*;
-use crate::engine::{Engine, Guarded};
+use crate::engine::{Engine, FaultyEngine};
 use crate::partition::log_time::LogTime;
-use crate::partition::{Replica, ReplicaOptions};
+use crate::partition::{Replica, ReplicaOptions, fixtures};
 use crate::raft::{LogStore, MemoryLog, Staging};
 use crate::rpc::{Identity, Pool};
+use crate::types::clock::frozen;
+use crate::types::clock::manual::Manual;
 use crate::types::config::Timers;
-use crate::types::{
-    Clock, Entropy, Limits, Mutation, NodeId, PartitionId, ReplicaId, Seam, SessionId,
-};
+use crate::types::{Environment, Limits, Mutation, NodeId, PartitionId, ReplicaId};
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How many commands are asked for.
-const ASKED: usize = 20;
+const TIMEOUT: Duration = Duration::from_secs(30);
+const COMMANDS: usize = 20;
 
-#[derive(Debug)]
-struct Fixed;
-
-impl Clock for Fixed {
-    fn monotonic(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn wall_ms(&self) -> u64 {
-        1_000
-    }
-}
-
-impl Entropy for Fixed {
-    fn next_u64(&self) -> u64 {
-        7
-    }
-}
-
-async fn leading(engine: Arc<dyn Engine>, seam: Seam) -> Replica {
+async fn start_leader(engine: Arc<dyn Engine>, env: Environment) -> Replica {
     let limits = Limits::default();
-    let pool = Pool::new(Identity::default(), None, &limits, seam.clone());
+    let pool = Pool::new(Identity::default(), None, &limits, env.clone());
     let replica = Replica::start(ReplicaOptions {
         expiry: Default::default(),
         confirmer: crate::raft::Confirmer::new(pool.clone(), Timers::default().heartbeat),
@@ -56,18 +35,18 @@ async fn leading(engine: Arc<dyn Engine>, seam: Seam) -> Replica {
         timers: Timers::default(),
         limits,
         limit_doublings: 0,
-        seam,
+        seam: env,
     });
     let replica = replica.await.unwrap();
-    replica.found(NodeId(1)).await.unwrap();
+    replica.bootstrap(NodeId(1)).await.unwrap();
     eventually("the replica leads", || replica.group().leads()).await;
     replica
 }
 
 async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -75,81 +54,75 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 /// A command that fills an entry of its own.
 fn command(sequence: u64) -> Command {
     let value = Bytes::from(vec![0; ENTRY_BYTES]);
-    Command {
-        owner: Default::default(),
-        session: SessionId(1),
-        sequence,
-        lowest_unanswered: 1,
-        not_after_ms: 2_000,
-        mutation: Mutation::Put { key: Bytes::from_static(b"k"), value, if_revision: None },
-    }
+    let put = Mutation::Put { key: Bytes::from_static(b"k"), value, if_revision: None };
+    Command { not_after_ms: 2_000, ..fixtures::command(sequence, put) }
 }
 
-fn alive(rooms: &[Weak<()>]) -> usize {
-    rooms.iter().filter(|room| room.strong_count() > 0).count()
+fn alive(guards: &[Weak<()>]) -> usize {
+    guards.iter().filter(|guard| guard.strong_count() > 0).count()
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_leader_that_was_cut_off_has_others_go_before_an_entry_is_done() {
-    let lasts = Duration::from_millis(700);
-    let long = || tokio::time::sleep(lasts * 10).boxed();
-    assert!(settle(lasts, || true, long()).await.is_none(), "a slow disk is no reason");
-    let begun = Instant::now();
-    let stranded = settle(lasts, || false, long()).await;
-    assert_eq!(begun.elapsed(), lasts);
-    stranded.unwrap().await;
-    assert_eq!(begun.elapsed(), lasts * 10, "it goes on");
+async fn only_an_isolated_leader_stops_waiting_for_an_entry() {
+    let lease_duration = Duration::from_millis(700);
+    let long = || tokio::time::sleep(lease_duration * 10).boxed();
+    assert!(await_entry(lease_duration, || true, long()).await.is_none(), "the lease is valid");
+    let start_time = Instant::now();
+    let stalled = await_entry(lease_duration, || false, long()).await;
+    assert_eq!(start_time.elapsed(), lease_duration);
+    stalled.unwrap().await;
+    assert_eq!(start_time.elapsed(), lease_duration * 10, "the entry keeps running");
 }
 
-// More than one thread, because the engine keeps one.
+// The stalled engine blocks one thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_gives_up_takes_back_what_was_not_proposed_and_only_that() {
-    let seam = Seam { clock: Arc::new(Fixed), entropy: Arc::new(Fixed) };
-    let gate = Arc::new(Mutex::new(()));
-    let passes = gate.clone();
-    let engine = Arc::new(Guarded::by(move || {
-        drop(passes.lock());
+async fn cancellation_drops_only_unproposed_commands() {
+    let env = Environment { clock: Manual::at(1_000), ..frozen::environment() };
+    let engine_lock = Arc::new(Mutex::new(()));
+    let shared_lock = engine_lock.clone();
+    let engine = Arc::new(FaultyEngine::new(move || {
+        drop(shared_lock.lock());
         Ok(())
     }));
-    let replica = leading(engine.clone(), seam.clone()).await;
-    let stamper = Stamper::new(Default::default(), &seam, replica.id());
-    let entry_clock = EntryClock::new(LogTime::default(), seam.clock);
+    let replica = start_leader(engine.clone(), env.clone()).await;
+    let stamper = Stamper::new(Default::default(), &env, replica.id());
+    let entry_clock = EntryClock::new(LogTime::default(), env.clock);
     let proposer = Arc::new(Proposer::start(replica.group().clone(), entry_clock, stamper, 0));
-    // Set up and applied; from here on the engine stands still.
+    // Apply one command, then stall the engine.
     proposer.propose(command(1), Box::new(())).await.unwrap();
     let before = replica.group().weight().entries;
-    let (open, opened) = std::sync::mpsc::channel::<()>();
-    let (shut, is_shut) = oneshot::channel();
-    let keeper = std::thread::spawn(move || {
-        let _gate = gate.lock();
-        shut.send(()).unwrap();
-        opened.recv().unwrap();
+    let (unblock, unblocked) = std::sync::mpsc::channel::<()>();
+    let (blocked, is_blocked) = oneshot::channel();
+    let blocker = std::thread::spawn(move || {
+        let _locked = engine_lock.lock();
+        blocked.send(()).unwrap();
+        unblocked.recv().unwrap();
     });
-    is_shut.await.unwrap();
+    is_blocked.await.unwrap();
 
-    let (mut calls, mut rooms) = (Vec::new(), Vec::new());
-    for sequence in (2..).take(ASKED) {
-        let (room, proposer) = (Arc::new(()), proposer.clone());
-        rooms.push(Arc::downgrade(&room));
+    let (mut calls, mut guards) = (Vec::new(), Vec::new());
+    for sequence in (2..).take(COMMANDS) {
+        let (guard, proposer) = (Arc::new(()), proposer.clone());
+        guards.push(Arc::downgrade(&guard));
         calls.push(tokio::spawn(async move {
-            proposer.propose(command(sequence), Box::new(room)).await
+            proposer.propose(command(sequence), Box::new(guard)).await
         }));
     }
     let in_log = || replica.group().weight().entries - before;
     eventually("the window is full", || in_log() == WINDOW as u64).await;
-    assert_eq!(alive(&rooms), ASKED);
+    assert_eq!(alive(&guards), COMMANDS);
     for call in &calls {
         call.abort();
     }
-    eventually("what waits is taken back", || alive(&rooms) <= WINDOW).await;
-    // What is in the log takes up memory whoever waits for it.
-    assert_eq!(alive(&rooms), WINDOW);
+    eventually("queued commands are dropped", || alive(&guards) <= WINDOW).await;
+    // Logged commands occupy memory even after cancellation.
+    assert_eq!(alive(&guards), WINDOW);
 
-    open.send(()).unwrap();
-    keeper.join().unwrap();
-    eventually("what was proposed is done", || alive(&rooms) == 0).await;
+    unblock.send(()).unwrap();
+    blocker.join().unwrap();
+    eventually("proposed commands complete", || alive(&guards) == 0).await;
     let outcome = proposer.propose(command(100), Box::new(())).await.unwrap();
-    // The first, those of the window, and this one: nothing that was taken back.
+    // Only the first command, those in the window and this one were applied.
     assert_eq!(outcome, Outcome::Put { revision: 1 + WINDOW as u64 + 1 });
     replica.stop().await;
 }

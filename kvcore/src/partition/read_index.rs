@@ -15,14 +15,12 @@ use crate::raft::Group;
 use crate::rpc::{Pool, message};
 use crate::types::{Error, Kind, Result};
 
-/// How long a replica that does not lead tries to be as far as the one that does: it asks, and catches up. One that
-/// needs longer has the leader itself answer, which is much nearer then.
-const ASK: Duration = Duration::from_millis(500);
-/// How long a proof may take. It ends when the state here is as far as the log, which may be never where another one leads
-/// by now; and all reads that come later wait behind it.
-const PROVE: Duration = Duration::from_secs(2);
-/// Reads that may wait; beyond that the caller is told to come later.
-const QUEUE: usize = 16 * 1024;
+/// A follower's timeout for getting the read index and applying up to it. After that, the leader serves the read.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// The leader's ReadIndex timeout. A deposed leader may never apply up to the index, which would block later reads.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of waiting reads.
+const MAX_WAITING: usize = 16 * 1024;
 
 /// The barrier of one replica. Cheap to clone.
 #[derive(Clone)]
@@ -35,21 +33,22 @@ pub(super) struct Barrier {
 
 #[derive(Default)]
 struct State {
-    proving: bool,
+    in_flight: bool,
     waiting: Vec<oneshot::Sender<Result<u64>>>,
 }
 
 impl Barrier {
+    /// The limit on waiting reads is multiplied by `2^limit_doublings`.
     pub(super) fn new(group: Group, pool: Pool, limit_doublings: u32) -> Barrier {
-        Barrier { group, pool, limit: QUEUE << limit_doublings, state: Arc::default() }
+        Barrier { group, pool, limit: MAX_WAITING << limit_doublings, state: Arc::default() }
     }
 
-    /// Returns when a read may go to the engine: everything up to the place that is returned is applied here.
+    /// Waits until a read may proceed. Returns the read index, which has been applied here.
     ///
     /// # Errors
     /// `Overloaded` if too many wait; else as [`Group::read_index`].
-    pub(super) async fn pass(&self) -> Result<u64> {
-        let (tell, proven) = oneshot::channel();
+    pub(super) async fn wait(&self) -> Result<u64> {
+        let (sender, receiver) = oneshot::channel();
         let begin = {
             let mut state = self.state.lock();
             if state.waiting.len() >= self.limit {
@@ -59,74 +58,75 @@ impl Barrier {
                 )
                 .with("limit", self.limit));
             }
-            state.waiting.push(tell);
-            !std::mem::replace(&mut state.proving, true)
+            state.waiting.push(sender);
+            !std::mem::replace(&mut state.in_flight, true)
         };
         if begin {
-            tokio::spawn(self.clone().prove());
+            tokio::spawn(self.clone().run_rounds());
         }
-        proven.await.unwrap_or_else(|_| {
+        receiver.await.unwrap_or_else(|_| {
             Err(Error::new(Kind::Unavailable, "the replica stopped with the read in flight"))
         })
     }
 
-    /// Proves for all that wait, until nobody does.
-    async fn prove(self) {
+    /// Runs ReadIndex rounds until no read is waiting.
+    async fn run_rounds(self) {
         loop {
             let mut waiting = {
                 let mut state = self.state.lock();
                 if state.waiting.is_empty() {
-                    state.proving = false;
+                    state.in_flight = false;
                     return;
                 }
                 std::mem::take(&mut state.waiting)
             };
-            let proof = match self.group.leads() {
-                true => tokio::time::timeout(PROVE, self.group.read_index())
+            let result = match self.group.leads() {
+                true => tokio::time::timeout(LEADER_TIMEOUT, self.group.read_index())
                     .await
-                    .unwrap_or_else(|_| Err(self.unproven())),
-                false => self.ask().await,
+                    .unwrap_or_else(|_| Err(self.timeout_error())),
+                false => self.request_from_leader().await,
             };
-            if proof.is_err() {
-                // Whoever has come meanwhile need not find out for himself.
+            if result.is_err() {
+                // Also fail the reads that arrived meanwhile.
                 waiting.append(&mut self.state.lock().waiting);
             }
-            for tell in waiting {
-                let proof = match &proof {
-                    Ok(index) => Ok(*index),
-                    Err(error) => Err(error.again()),
-                };
-                // Whoever gave up waiting does not need it.
-                drop(tell.send(proof));
+            for sender in waiting {
+                // The read may have been cancelled.
+                drop(sender.send(result.as_ref().copied().map_err(Error::duplicate)));
             }
         }
     }
 
-    fn unproven(&self) -> Error {
+    fn timeout_error(&self) -> Error {
         Error::new(Kind::Unavailable, "timed out waiting to apply up to the read index")
             .with("group", self.group.tag().group)
     }
 
-    /// Asks the leader, and catches up with it.
-    async fn ask(&self) -> Result<u64> {
+    /// Gets the read index from the leader and waits to apply it.
+    async fn request_from_leader(&self) -> Result<u64> {
         let group = self.group.tag().group;
         let (leader, node) = self
             .group
             .leader()
             .ok_or_else(|| Error::no_leader("the partition has no leader").with("group", group))?;
-        let deadline = Instant::now() + ASK;
-        let ask = message::ReadIndex { group: group.number(), to: leader.0 };
-        let answer = self.pool.node(node).call(ask.into(), ASK).await.map_err(in_vain)?;
-        let message::ReadIndexed { index } = answer.try_into()?;
+        let deadline = Instant::now() + FOLLOWER_TIMEOUT;
+        let request = message::ReadIndex { group: group.number(), to: leader.0 };
+        let response = self
+            .pool
+            .node(node)
+            .call(request.into(), FOLLOWER_TIMEOUT)
+            .await
+            .map_err(into_retryable)?;
+        let message::ReadIndexed { index } = response.try_into()?;
         let left = deadline.saturating_duration_since(Instant::now());
         self.group.applied(index, left).await?;
         Ok(index)
     }
 }
 
-/// What a caller hears when the leader does not say how far it is. A read changes nothing, so nothing is left open by
-/// it; and if this node was removed a moment ago, or is about to end, any other one will serve.
-fn in_vain(error: Error) -> Error {
+/// Makes a failed ReadIndex request retryable. A read has no side effects, and if this node was just removed or is
+/// shutting down, another can serve it.
+fn into_retryable(error: Error) -> Error {
     match error.kind() {
         Kind::Timeout | Kind::PermissionDenied | Kind::Closed => error.into_kind(Kind::Unavailable),
         _ => error,
@@ -138,10 +138,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_in_vain_is_one_that_others_may_serve() {
+    fn read_index_failures_are_retryable() {
         for kind in [Kind::Timeout, Kind::PermissionDenied, Kind::Closed] {
-            assert_eq!(in_vain(Error::new(kind, "the leader says no")).kind(), Kind::Unavailable);
+            assert_eq!(into_retryable(Error::new(kind, "failed")).kind(), Kind::Unavailable);
         }
-        assert_eq!(in_vain(Error::new(Kind::Overloaded, "too much")).kind(), Kind::Overloaded);
+        assert_eq!(into_retryable(Error::new(Kind::Overloaded, "busy")).kind(), Kind::Overloaded);
     }
 }

@@ -38,26 +38,25 @@ impl Default for ReadPools {
     }
 }
 
-/// The threads, and what waits for them. Cheap to clone.
+/// A bounded thread pool with a queue of reads. Cheap to clone.
 #[derive(Clone)]
 pub struct Readers(Arc<Mutex<Queue>>);
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Weak<Waiting>>,
+    waiting: VecDeque<Weak<QueuedRead>>,
     threads: usize,
     limit: usize,
 }
 
-/// A read until a thread takes it. It belongs to who waits for it, and goes with him if he gives up: what it holds may be
-/// large, and the threads may be busy for long.
-type Waiting = Mutex<Option<Read>>;
+/// A queued read. The caller owns it so that cancellation frees it: it may hold much memory and stay queued for long.
+type QueuedRead = Mutex<Option<Read>>;
 type Read = Box<dyn FnOnce() + Send>;
 
 impl Queue {
-    /// Adds a read. Before the queue grows it loses those that were given up, so that it is never much longer than the
-    /// most that were waited for at once, however long the disk hangs.
-    fn push(&mut self, read: Weak<Waiting>) {
+    /// Adds a read. Purges cancelled reads before growing, so the queue stays near the peak number of live reads
+    /// however long the disk stalls.
+    fn push(&mut self, read: Weak<QueuedRead>) {
         if self.waiting.len() == self.waiting.capacity() {
             self.waiting.retain(|read| read.strong_count() > 0);
             self.waiting.reserve(self.waiting.len() + 1);
@@ -71,7 +70,7 @@ impl Readers {
         Readers(Arc::new(Mutex::new(Queue { limit, ..Queue::default() })))
     }
 
-    /// Does something that reads a lot, when its turn has come. To be called inside the runtime.
+    /// Runs a blocking read on the pool. Call it inside the runtime.
     ///
     /// # Errors
     /// Those of `read`; `Internal` if it panicked.
@@ -79,9 +78,8 @@ impl Readers {
         &self,
         read: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (tell, told) = oneshot::channel();
-        // Who gives up meanwhile does not ask.
-        let read: Read = Box::new(move || drop(tell.send(read())));
+        let (sender, receiver) = oneshot::channel();
+        let read: Read = Box::new(move || drop(sender.send(read())));
         let waiting = Arc::new(Mutex::new(Some(read)));
         let idle = {
             let mut queue = self.0.lock();
@@ -92,17 +90,17 @@ impl Readers {
         };
         if idle {
             let readers = self.clone();
-            // It ends by itself, when there is nothing left to read.
+            // The worker exits when the queue is empty.
             drop(tokio::task::spawn_blocking(move || readers.work()));
         }
         let _waiting = Wait::Disk.begin();
-        told.await.unwrap_or_else(|_| Err(Error::internal("a read was interrupted")))
+        receiver.await.unwrap_or_else(|_| Err(Error::internal("a read was interrupted")))
     }
 
-    /// Reads until nothing waits. Waking a thread for each would cost as much as a small read does.
+    /// Drains the queue. Waking a thread per read would cost as much as a small read.
     fn work(&self) {
         while let Some(read) = self.next() {
-            // Whoever waits for one that panics hears of it: nobody is left then to tell him anything else.
+            // A panic drops the sender, so the caller gets an error.
             drop(catch_unwind(AssertUnwindSafe(read)));
         }
     }

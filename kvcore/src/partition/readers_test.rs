@@ -8,15 +8,14 @@ use super::*;
 use crate::types::Kind;
 
 #[tokio::test]
-async fn all_reads_are_done_and_few_at_once() {
-    let (readers, running, most) =
-        (Readers::new(THREADS), AtomicUsize::new(0), AtomicUsize::new(0));
-    let counts = Arc::new((running, most));
+async fn all_reads_complete_with_bounded_concurrency() {
+    let (readers, running, max) = (Readers::new(THREADS), AtomicUsize::new(0), AtomicUsize::new(0));
+    let counts = Arc::new((running, max));
     let read = |number: usize| {
         let counts = Arc::clone(&counts);
         readers.read(move || {
-            let (running, most) = &*counts;
-            most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            let (running, max) = &*counts;
+            max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             std::thread::yield_now();
             running.fetch_sub(1, Ordering::SeqCst);
             Ok(number)
@@ -26,12 +25,12 @@ async fn all_reads_are_done_and_few_at_once() {
     let numbers: Vec<usize> = done.into_iter().map(Result::unwrap).collect();
     assert_eq!(numbers, (0..1000).collect::<Vec<_>>());
     assert!(counts.1.load(Ordering::SeqCst) <= THREADS);
-    // The threads are gone by now, or go on: either way there is somebody for the next.
+    // The next read runs whether or not the workers have exited.
     assert_eq!(read(7).await.unwrap(), 7);
 }
 
 #[tokio::test]
-async fn a_read_that_panics_ends_no_other() {
+async fn panicking_read_does_not_affect_others() {
     let readers = Readers::new(THREADS);
     let bad = || readers.read(|| -> Result<()> { panic!("on purpose") });
     for ended in join_all((0..2 * THREADS).map(|_| bad())).await {
@@ -41,7 +40,7 @@ async fn a_read_that_panics_ends_no_other() {
 }
 
 #[tokio::test]
-async fn what_nobody_waits_for_is_not_read() {
+async fn cancelled_reads_do_not_run() {
     let readers = Readers::new(THREADS);
     let hold = |_| {
         let (release, released) = mpsc::channel::<()>();
@@ -55,19 +54,19 @@ async fn what_nobody_waits_for_is_not_read() {
         let done = Arc::clone(&done);
         Box::pin(readers.read(move || Ok(done.fetch_add(1, Ordering::SeqCst))))
     };
-    let (mut given_up, mut wanted) = (count(), count());
-    assert!(given_up.as_mut().now_or_never().is_none());
+    let (mut cancelled, mut wanted) = (count(), count());
+    assert!(cancelled.as_mut().now_or_never().is_none());
     assert!(wanted.as_mut().now_or_never().is_none());
     assert_eq!(Arc::strong_count(&done), 3);
-    drop(given_up);
-    assert_eq!(Arc::strong_count(&done), 2, "what it held is gone with it");
+    drop(cancelled);
+    assert_eq!(Arc::strong_count(&done), 2, "cancellation frees the closure");
     for _ in 0..1000 {
         assert!(count().now_or_never().is_none());
     }
-    assert!(readers.0.lock().waiting.len() < 100, "those that were given up make no queue");
+    assert!(readers.0.lock().waiting.len() < 100, "cancelled reads are purged");
     for (release, read) in held {
         drop(release);
         assert!(read.await.unwrap());
     }
-    assert_eq!(wanted.await.unwrap(), 0, "the one before it was not done");
+    assert_eq!(wanted.await.unwrap(), 0, "the cancelled read did not run");
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
-use super::apply::{Partition, parse_stored};
+use super::apply::Partition;
 use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
@@ -19,9 +19,9 @@ use super::log_time::EntryClock;
 use super::propose::Proposer;
 use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
+use super::records::{Value, parse_optional};
 use super::split::Tracker;
-use super::transactions::{Deletions, Locks, Reservations, TURN_WAIT};
-use super::view::{Moment, Span, Value};
+use super::transactions::{Deletions, Locks, Reservations};
 use super::watch::Feed;
 use crate::engine::{Engine, Family, View, keys};
 use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
@@ -31,15 +31,15 @@ use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
 use crate::types::{
-    Bug, Consistency, Error, GroupId, Kind, Limits, NodeId, Owner, PartitionId, ReplicaId, Result,
-    Seam, limits, planted,
+    Bug, Consistency, Environment, Error, GroupId, Kind, Limits, NodeId, PartitionId, ReplicaId,
+    Result, injected, limits,
 };
 use crate::wal::Tag;
 
-/// The longest that a read waits for locks before its client is told to retry.
+/// The longest that a read waits for locks before its client must retry.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// What a replica is started with.
+/// Options for [`Replica::start`].
 pub struct ReplicaOptions {
     /// The partition.
     pub partition: PartitionId,
@@ -47,20 +47,20 @@ pub struct ReplicaOptions {
     pub replica: ReplicaId,
     /// Its log.
     pub log: LogStore,
-    /// Where its state is kept.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// How the other replicas are reached.
+    /// Connections to other nodes.
     pub pool: Pool,
-    /// Where snapshots stand between two replicas.
+    /// The staging area for snapshot transfers.
     pub staging: Staging,
     /// Heartbeats and elections.
     pub timers: Timers,
     /// Limits.
     pub limits: Limits,
-    /// See [`Layout::limit_doublings`](crate::types::Layout::limit_doublings).
+    /// Capacity limits are multiplied by `2^limit_doublings`; see [`crate::types::Layout::limit_doublings`].
     pub limit_doublings: u32,
-    /// Time and chance.
-    pub seam: Seam,
+    /// The clock and source of randomness.
+    pub seam: Environment,
     /// The threads for reads from disk.
     pub reads: ReadPools,
     /// The node's limit on expiry.
@@ -77,7 +77,7 @@ pub struct Replica {
     pub(super) locks: Locks,
     pub(super) deletions: Deletions,
     pub(super) reservations: Reservations,
-    pub(super) seam: Seam,
+    pub(super) env: Environment,
     pub(super) time: ClusterTime,
     pub(super) log_history: LogHistory,
     pub(super) barrier: Barrier,
@@ -87,11 +87,11 @@ pub struct Replica {
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
     pub(super) readers: Readers,
-    pub(super) sweeper: Sweeper,
+    pub(crate) sweeper: Sweeper,
     pub(super) waiters: Waiters,
     pub(super) feed: Feed,
     pub(super) consumers: super::queues::waiting::Consumers,
-    pub(super) key_groups: super::key_groups::Shared,
+    pub(super) key_groups: super::key_groups::apply::Shared,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
     pub(super) tracker: Tracker,
@@ -100,31 +100,25 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Starts the replica on what its log and the engine hold.
+    /// Starts the replica from its log and stored state.
     ///
     /// # Errors
     /// As [`Group::start`].
     pub async fn start(options: ReplicaOptions) -> Result<Replica> {
-        let partition = options.partition;
-        let engine = options.engine;
-        let apply = Partition::new(
-            partition,
-            engine.clone(),
-            limits::SESSIONS_PER_PARTITION,
-            options.reads.apply,
-        )
-        .with_limit_doublings(options.limit_doublings);
-        let entry_clock = EntryClock::new(apply.log_time(), options.seam.clock.clone());
+        let ReplicaOptions { partition, engine, limit_doublings, seam: env, .. } = options;
+        let session_limit = limits::SESSIONS_PER_PARTITION;
+        let apply = Partition::new(partition, engine.clone(), session_limit, options.reads.apply)
+            .with_limit_doublings(limit_doublings);
+        let entry_clock = EntryClock::new(apply.log_time(), env.clock.clone());
         let time = options.pool.time().clone();
-        let log_history =
-            LogHistory::new(apply.log_time(), time.clone(), options.seam.clock.clone());
+        let log_history = LogHistory::new(apply.log_time(), time.clone(), env.clock.clone());
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
         let deletions = apply.deletions.clone();
-        deletions.skip(options.seam.entropy.next_u64());
+        deletions.skip(env.entropy.next_u64());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
         let (key_groups, consumers) =
             (apply.shared_key_groups.clone(), apply.queues.consumers.clone());
-        let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
+        let stamper = Stamper::new(apply.expiry.applied.clone(), &env, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
@@ -136,20 +130,19 @@ impl Replica {
             timers: options.timers,
         })
         .await?;
-        let lease = Lease::new(group.clone(), options.seam.clone());
-        let proposer =
-            Proposer::start(group.clone(), entry_clock, stamper, options.limit_doublings);
-        let barrier = Barrier::new(group.clone(), options.pool.clone(), options.limit_doublings);
-        let local_reads = LocalReads::new(group.clone(), options.pool, options.seam.clock.clone());
+        let lease = Lease::new(group.clone(), env.clone());
+        let proposer = Proposer::start(group.clone(), entry_clock, stamper, limit_doublings);
+        let barrier = Barrier::new(group.clone(), options.pool.clone(), limit_doublings);
+        let local_reads = LocalReads::new(group.clone(), options.pool, env.clock.clone());
         let stopped = AtomicBool::new(false);
         Ok(Replica {
             partition,
             group,
             proposer,
-            reservations: Reservations::new(locks.clone(), options.limit_doublings),
+            reservations: Reservations::new(locks.clone(), limit_doublings),
             locks,
             deletions,
-            seam: options.seam,
+            env,
             time,
             log_history,
             barrier,
@@ -180,9 +173,18 @@ impl Replica {
         self.group.tag().replica
     }
 
-    /// Its membership in the partition's group.
+    /// The partition's Raft group.
     pub fn group(&self) -> &Group {
         &self.group
+    }
+
+    pub(super) fn group_id(&self) -> GroupId {
+        self.group.tag().group
+    }
+
+    /// A view of the engine, without a read barrier. Fails during a snapshot install.
+    pub(super) fn engine_view(&self) -> Result<Arc<dyn View>> {
+        self.group.read_state(|| self.engine.view())
     }
 
     /// Proposes entries at that feature level from now on. The metadata group must have committed it.
@@ -190,15 +192,15 @@ impl Replica {
         self.proposer.raise_level(level);
     }
 
-    /// Makes this the only replica of a new partition, on that node.
+    /// Bootstraps a new partition with this replica, on `node`, as its only member.
     ///
     /// # Errors
-    /// As [`Group::found`].
-    pub async fn found(&self, node: NodeId) -> Result<()> {
-        self.group.found(node).await
+    /// As [`Group::bootstrap`].
+    pub async fn bootstrap(&self, node: NodeId) -> Result<()> {
+        self.group.bootstrap(node).await
     }
 
-    /// The term in which this replica leads, as far as it knows.
+    /// The term in which this replica leads, according to its local state.
     ///
     /// # Errors
     /// `Unavailable` if it does not lead.
@@ -216,52 +218,52 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read).
     pub async fn catch_up(&self) -> Result<()> {
-        // A confirmation covers only the commits that somebody has learned of.
+        // A leadership confirmation covers only commits that have been observed.
         if self.group.leads_alone().await.is_none() {
-            self.barrier.pass().await?;
+            self.barrier.wait().await?;
         }
-        self.group.look(|| self.check_unsealed())
+        self.group.read_state(|| self.check_unsealed())
     }
 
-    /// The value of a key with its revision, and how it was read: as wanted, or better. A replica that does
-    /// not lead asks the one that does, unless a stale read is enough.
+    /// Reads a key's value and revision. Also returns the consistency level, which is at least `wanted`. A follower
+    /// contacts the leader unless a stale read is enough.
     ///
     /// # Errors
-    /// `Unavailable` if nobody leads, or this replica has not got everything yet; `Overloaded`, `Internal`;
-    /// `Corruption` if what is stored is damaged, which ends the replica.
+    /// `Unavailable` if there is no leader or this replica is catching up; `Overloaded`, `Internal`;
+    /// `Corruption`, which stops the replica.
     pub async fn read(
         &self,
         key: &[u8],
         wanted: Consistency,
     ) -> Result<(Option<Value>, Consistency)> {
-        let (name, key) = (key, keys::data(self.group.tag().group, key));
-        let cached = || self.sound(self.engine.get_cached(Family::Data, &key));
-        // The locks first: one that is gone by then has left its write in the engine.
-        let read = self.look(wanted, || {
-            let writers = self.writers(Access::Read(name), wanted);
+        let (name, key) = (key, keys::data(self.group_id(), key));
+        let cached = || self.check_read(self.engine.get_cached(Family::Data, &key));
+        // Check locks first: a released lock's write is already in the engine.
+        let read = self.read_consistent(wanted, || {
+            let writers = self.locks.blockers(Access::Read(name), wanted);
             match writers.is_empty() && self.due_until(wanted).is_none() {
                 true => cached().map(Ok),
                 false => Ok(Err(writers)),
             }
         });
-        let (found, how) = read.instrument(trace_span!(target: "stages", "read")).await?;
+        let (found, consistency) = read.instrument(trace_span!(target: "stages", "read")).await?;
         let found = match found {
             Ok(found) => found,
             Err(writers) => {
                 if !writers.is_empty() {
-                    self.check_may_wait(how)?;
+                    self.check_may_wait(consistency)?;
                     Box::pin(self.wait_for(writers)).await?;
                 }
-                if planted(Bug::UnloggedExpiry)
+                if injected(Bug::UnloggedExpiry)
                     && self.group.leads()
                     && self.is_overdue(name, wanted)?
                 {
-                    return Ok((None, how));
+                    return Ok((None, consistency));
                 }
                 if self.is_overdue_cached(name, wanted)? != Some(false) {
                     self.expire_on_access(&[Bytes::copy_from_slice(name)], &[]).await?;
                 }
-                self.group.look(cached)?
+                self.group.read_state(cached)?
             }
         };
         let stored = match found {
@@ -269,71 +271,13 @@ impl Replica {
             // The state only gains committed entries, so a later read is at least as fresh.
             None => {
                 let (group, engine) = (self.group.clone(), self.engine.clone());
-                Box::pin(self.readers.read(move || group.look(|| engine.get(Family::Data, &key))))
-                    .await
+                Box::pin(
+                    self.readers.read(move || group.read_state(|| engine.get(Family::Data, &key))),
+                )
+                .await
             }
         };
-        Ok((self.parse(stored)?, how))
-    }
-
-    /// A view for reading these keys, and its consistency level. Unless a stale read is enough, none of the keys is
-    /// locked for writing in it.
-    ///
-    /// # Errors
-    /// As [`read`](Replica::read).
-    pub async fn moment(
-        self: &Arc<Self>,
-        keys: &[Bytes],
-        wanted: Consistency,
-    ) -> Result<(Moment, Consistency)> {
-        let keys = if wanted == Consistency::Stale { &[] } else { keys };
-        let unlocked = || self.locks.if_unlocked(keys, || self.engine.view()).transpose();
-        let unless_due = || self.due_until(wanted).map_or_else(unlocked, |_| Ok(None));
-        let (mut view, how) = self.look(wanted, unless_due).await?;
-        if view.is_none() {
-            self.expire_on_access(keys, &[]).await?;
-            view = self.group.look(unlocked)?;
-        }
-        let view = match view {
-            Some(view) => view,
-            None => {
-                self.check_may_wait(how)?;
-                // Without a reservation, a steady stream of transactions could keep one of the keys locked.
-                let priority = self.new_priority();
-                let _release = self.reservations.release_on_drop(priority);
-                let footprint = keys.iter().map(|key| Access::Read(key)).collect();
-                self.reservations.add(Owner::NONE, priority, Arc::new(footprint), TURN_WAIT);
-                let view = self
-                    .locks
-                    .wait(Instant::now() + TURN_WAIT, || self.group.look(unlocked).transpose());
-                view.await.ok_or_else(Error::locked)??
-            }
-        };
-        Ok((Moment::new(Arc::clone(self), view), how))
-    }
-
-    /// A view for reading a page, and its consistency level. Unless a stale read is enough, it includes every transaction
-    /// in the span that committed before the call.
-    ///
-    /// # Errors
-    /// As [`read`](Replica::read).
-    pub async fn moment_for_page(
-        self: &Arc<Self>,
-        span: &Span,
-        wanted: Consistency,
-    ) -> Result<(Moment, Consistency)> {
-        let (view, how) = match self.look(wanted, || self.view_for(span, wanted)).await? {
-            (Ok(view), how) => (view, how),
-            (Err(writers), how) => {
-                if !writers.is_empty() {
-                    self.check_may_wait(how)?;
-                }
-                self.wait_for(writers).await?;
-                self.expire_on_access(&[], std::slice::from_ref(span)).await?;
-                (self.group.look(|| self.engine.view())?, how)
-            }
-        };
-        Ok((Moment::new(Arc::clone(self), view), how))
+        Ok((self.check_read(stored.and_then(parse_optional))?, consistency))
     }
 
     /// Waits until reads here are as fresh as wanted for requests that arrived before the call, and returns their
@@ -341,14 +285,14 @@ impl Replica {
     ///
     /// # Errors
     /// As [`read`](Replica::read).
-    pub async fn prove(&self, wanted: Consistency) -> Result<Consistency> {
-        self.look(wanted, || Ok(())).await.map(|((), how)| how)
+    pub async fn ensure_fresh(&self, wanted: Consistency) -> Result<Consistency> {
+        self.read_consistent(wanted, || Ok(())).await.map(|((), consistency)| consistency)
     }
 
-    /// Whether a read of the key must wait for a transaction. To be asked after [`prove`](Replica::prove) and before
-    /// the key is read: a lock that is gone by then has left its write in the engine.
-    pub fn is_key_locked(&self, key: &[u8], how: Consistency) -> bool {
-        !self.writers(Access::Read(key), how).is_empty()
+    /// Whether a read of the key must wait for a transaction. Call after [`ensure_fresh`](Replica::ensure_fresh) and before
+    /// reading the key: a released lock's write is already in the engine.
+    pub fn is_key_locked(&self, key: &[u8], consistency: Consistency) -> bool {
+        !self.locks.blockers(Access::Read(key), consistency).is_empty()
     }
 
     /// The value of a key as it is stored now. Blocks.
@@ -356,62 +300,28 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read).
     pub fn get(&self, key: &[u8]) -> Result<Option<Value>> {
-        let key = keys::data(self.group.tag().group, key);
-        self.parse(self.group.look(|| self.engine.get(Family::Data, &key)))
+        let key = keys::data(self.group_id(), key);
+        self.check_read(
+            self.group.read_state(|| self.engine.get(Family::Data, &key)).and_then(parse_optional),
+        )
     }
 
-    /// As [`get`](Replica::get) without blocking; `None` if the answer is not in memory.
+    /// As [`get`](Replica::get) without blocking; `None` if the result is not in memory.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
     pub fn get_cached(&self, key: &[u8]) -> Result<Option<Option<Value>>> {
-        let key = keys::data(self.group.tag().group, key);
-        let cached = self.group.look(|| self.engine.get_cached(Family::Data, &key));
-        cached.transpose().map(|stored| self.parse(stored)).transpose()
-    }
-
-    fn parse(&self, stored: Result<Option<Bytes>>) -> Result<Option<Value>> {
-        self.sound(stored.and_then(|stored| stored.map(parse_stored).transpose()))
-    }
-
-    /// A view for reading a page after [`prove`](Replica::prove), unless the read must wait for a transaction or for expiry.
-    ///
-    /// # Errors
-    /// As [`read`](Replica::read).
-    pub fn moment_unless_locked(
-        self: &Arc<Self>,
-        span: &Span,
-        how: Consistency,
-    ) -> Result<Option<Moment>> {
-        let view = self.group.look(|| self.view_for(span, how))?;
-        Ok(view.ok().map(|view| Moment::new(Arc::clone(self), view)))
-    }
-
-    /// A view if no key of the span is locked or may be overdue; otherwise the transactions to wait for.
-    fn view_for(
-        &self,
-        span: &Span,
-        wanted: Consistency,
-    ) -> Result<Result<Arc<dyn View>, BTreeSet<AttemptId>>> {
-        let writers = self.writers(Access::Range(&span.start, span.end.as_deref()), wanted);
-        if !writers.is_empty() {
-            return Ok(Err(writers));
-        }
-        let (due, view) = (self.due_until(wanted).is_some(), self.engine.view()?);
-        Ok(if due && self.may_expire_in(view.as_ref(), span)? { Err(writers) } else { Ok(view) })
-    }
-
-    /// The transactions that a read must wait for.
-    fn writers(&self, read: Access<'_>, wanted: Consistency) -> BTreeSet<AttemptId> {
-        match wanted {
-            Consistency::Stale => BTreeSet::new(),
-            _ => self.locks.writers(read),
-        }
+        let key = keys::data(self.group_id(), key);
+        let cached = self.group.read_state(|| self.engine.get_cached(Family::Data, &key));
+        cached
+            .transpose()
+            .map(|stored| self.check_read(stored.and_then(parse_optional)))
+            .transpose()
     }
 
     /// Refuses a local read of a locked key. Only the leader can recover the transaction, or keep new ones from starving the read.
-    fn check_may_wait(&self, how: Consistency) -> Result<()> {
-        if how == Consistency::Lease { self.term().map(drop) } else { Ok(()) }
+    pub(super) fn check_may_wait(&self, consistency: Consistency) -> Result<()> {
+        if consistency == Consistency::Lease { self.term().map(drop) } else { Ok(()) }
     }
 
     pub(super) async fn wait_for(&self, writers: BTreeSet<AttemptId>) -> Result<()> {
@@ -421,39 +331,40 @@ impl Replica {
         }
     }
 
-    /// Looks at the engine when a look is as fresh as wanted.
-    async fn look<T>(
+    /// Runs `read_engine` once the state is fresh enough for `wanted`.
+    pub(super) async fn read_consistent<T>(
         &self,
         wanted: Consistency,
-        look: impl Fn() -> Result<T>,
+        read_engine: impl Fn() -> Result<T>,
     ) -> Result<(T, Consistency)> {
-        let look = || self.group.look(|| self.check_unsealed().and_then(|()| look()));
+        let read_engine =
+            || self.group.read_state(|| self.check_unsealed().and_then(|()| read_engine()));
         match wanted {
             Consistency::Stale => {
                 if !self.group.votes() {
                     return Err(Error::new(Kind::Unavailable, "the replica is still catching up")
                         .with("partition", self.partition));
                 }
-                return Ok((look()?, Consistency::Stale));
+                return Ok((read_engine()?, Consistency::Stale));
             }
             Consistency::Lease => {
                 if self.local_reads.catch_up().await? {
-                    return Ok((look()?, Consistency::Lease));
+                    return Ok((read_engine()?, Consistency::Lease));
                 }
                 if let Some(term) = self.lease.term().await {
-                    let seen = look()?;
-                    // It held when that was seen only if it holds still: the process may have been paused.
+                    let result = read_engine()?;
+                    // Recheck the lease: the process may have been paused during the read.
                     if self.lease.holds(term) {
-                        return Ok((seen, Consistency::Lease));
+                        return Ok((result, Consistency::Lease));
                     }
                 }
             }
             Consistency::Linearizable => {
-                // Who is the only voter has nobody to ask.
+                // A sole voter needs no confirmation.
                 if let Some(term) = self.group.leads_alone().await {
-                    let seen = look()?;
+                    let result = read_engine()?;
                     if self.group.leads_alone_in(term) {
-                        return Ok((seen, Consistency::Linearizable));
+                        return Ok((result, Consistency::Linearizable));
                     }
                 }
             }
@@ -462,18 +373,18 @@ impl Replica {
             let _waiting = Wait::ReadIndex.begin();
             // A lease read takes the barrier, which also renews the lease.
             if wanted == Consistency::Lease || !self.group.confirm(&self.confirmer).await? {
-                self.barrier.pass().await?;
+                self.barrier.wait().await?;
             }
             Ok::<_, Error>(())
         };
         confirm.instrument(trace_span!(target: "stages", "confirm")).await?;
-        Ok((look()?, Consistency::Linearizable))
+        Ok((read_engine()?, Consistency::Linearizable))
     }
 
-    /// What was read, if it can be trusted.
-    pub(super) fn sound<T>(&self, read: Result<T>) -> Result<T> {
-        let read = read.inspect_err(|error| self.group.found_damaged(error))?;
-        // A replica that leaves is erased after it stopped: what was read since is not to be trusted.
+    /// Checks a read's result: reports corruption to the group, and fails if the replica is stopped or sealed.
+    pub(super) fn check_read<T>(&self, read: Result<T>) -> Result<T> {
+        let read = read.inspect_err(|error| self.group.report_corruption(error))?;
+        // A removed replica's data is erased after it stops, so the read may be wrong.
         if self.stopped.load(Ordering::Acquire) {
             return Err(Error::new(
                 Kind::Unavailable,

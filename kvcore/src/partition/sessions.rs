@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{decode_or_default, decode_owned, encode_owned};
+use super::records::{self, decode_or_default, decode_owned, encode_owned};
 use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::share::is_within_share;
@@ -27,18 +27,18 @@ use crate::types::{
 const HEADER: u64 = 0;
 /// How many stored records are read at once.
 const PAGE: usize = 4096;
-/// About what an answer takes in memory, with what leads to it; and each part of the answer to a batch.
-const ANSWER: usize = 128;
-const ANSWER_PART: usize = 32;
+/// The approximate memory of a cached response with its index entries, and of each item of a batch response.
+const RESPONSE_BYTES: usize = 128;
+const RESPONSE_ITEM_BYTES: usize = 32;
 
-/// What to do with a command that arrives.
+/// How to handle a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It is new: apply it.
+    /// New: apply it.
     Fresh,
-    /// It was applied before: this was the answer.
-    Known(Outcome),
-    /// It may have been applied before, or there is no room to remember it: refuse it.
+    /// Already applied, with this response.
+    Duplicate(Outcome),
+    /// Possibly applied already, or its response cannot be cached: reject it.
     Refused(Kind),
 }
 
@@ -51,24 +51,26 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// About what it takes in memory; the same on every replica, whatever it is built for.
+    /// Approximate memory use. Independent of the platform, so that replicas agree.
     fn weight(&self) -> usize {
         match &self.outcome {
-            Outcome::Batch { outcomes } => ANSWER + outcomes.len() * ANSWER_PART,
-            Outcome::Committed { results, .. } => ANSWER + results.len() * ANSWER_PART,
-            Outcome::ClaimedMany(jobs) => ANSWER + jobs.len() * ANSWER_PART,
-            _ => ANSWER,
+            Outcome::Batch { outcomes } => RESPONSE_BYTES + outcomes.len() * RESPONSE_ITEM_BYTES,
+            Outcome::Committed { results, .. } => {
+                RESPONSE_BYTES + results.len() * RESPONSE_ITEM_BYTES
+            }
+            Outcome::ClaimedMany(jobs) => RESPONSE_BYTES + jobs.len() * RESPONSE_ITEM_BYTES,
+            _ => RESPONSE_BYTES,
         }
     }
 }
 
-/// What is kept of a session besides its answers.
+/// A session's stored state, apart from its responses.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Header {
     /// Its lowest unanswered command.
     lowest: u64,
-    /// The largest deadline of all its commands. It is stored whenever answers make way for `lowest`;
-    /// in between it may lag behind the answers' own, which are stored as well.
+    /// The latest deadline of any of its commands. Stored only when `lowest` advances; in between it may lag
+    /// the deadlines stored with the responses.
     not_after_ms: u64,
 }
 
@@ -77,47 +79,47 @@ struct Session {
     header: Header,
     /// The owner of its stored header, if it has one.
     owner: Owner,
-    /// How many of its answers are kept.
-    answers: usize,
+    /// The number of cached responses.
+    responses: usize,
 }
 
-/// How much there is room for.
-struct Room {
+struct Capacity {
     sessions: usize,
-    /// Of each session.
-    answers: usize,
-    /// Of all answers; the last one may go beyond.
+    /// Per session.
+    responses: usize,
+    /// For all responses. The last one admitted may exceed it.
     bytes: usize,
 }
 
-/// The answers of one partition.
+/// A partition's sessions and cached responses.
 pub(super) struct Sessions {
     group: GroupId,
-    room: Room,
+    capacity: Capacity,
     known: BTreeMap<SessionId, Session>,
-    /// By session and sequence. One map for all: most sessions of short-lived clients have a single answer.
-    answers: BTreeMap<(SessionId, u64), Record>,
+    /// By session and sequence. One map for all: most sessions of short-lived clients have a single response.
+    responses: BTreeMap<(SessionId, u64), Record>,
     /// The feature level of the entry being applied, which selects the limits.
     pub(super) level: FeatureLevel,
+    /// The limits on sessions and bytes are multiplied by `2^limit_doublings`.
     pub(super) limit_doublings: u32,
-    /// When what is forgotten; a session as a whole under the number of its header.
+    /// The expiry index. Sequence number `HEADER` stands for the whole session.
     deadlines: BTreeSet<(u64, SessionId, u64)>,
-    /// What the answers weigh.
+    /// The size of the responses, by owner.
     bytes: Shares,
     /// Counts the stored headers that have an owner.
     headers: Shares,
 }
 
 impl Sessions {
-    /// With room for that many sessions.
+    /// Creates a table limited to `sessions` sessions.
     pub(super) fn new(group: GroupId, sessions: usize) -> Sessions {
-        let answers = limits::ANSWERS_PER_SESSION;
-        let room = Room { sessions, answers, bytes: limits::ANSWERS_BYTES };
+        let responses = limits::ANSWERS_PER_SESSION;
+        let capacity = Capacity { sessions, responses, bytes: limits::ANSWERS_BYTES };
         Sessions {
             group,
-            room,
+            capacity,
             known: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             level: 0,
             limit_doublings: 0,
             deadlines: BTreeSet::new(),
@@ -126,10 +128,10 @@ impl Sessions {
         }
     }
 
-    /// Reads all answers from the engine.
+    /// Replaces the table with the stored records.
     pub(super) fn load(&mut self, view: &dyn View) -> Result<()> {
         self.known.clear();
-        self.answers.clear();
+        self.responses.clear();
         self.deadlines.clear();
         (self.bytes, self.headers) = Default::default();
         let mut range = keys::session_range(self.group);
@@ -138,22 +140,22 @@ impl Sessions {
             let Some((last, _)) = page.last() else { break };
             range.start = [last.as_ref(), &[0]].concat();
             for (key, value) in page {
-                let (id, sequence) = keys::parse_session(&key).ok_or_else(damaged)?;
+                let (id, sequence) = keys::parse_session(&key).ok_or_else(corrupt)?;
                 let session = self.known.entry(id).or_default();
                 if sequence == HEADER {
                     let (stored, owner) = decode_owned::<Header>(&value)?;
                     session.set_owner(owner, &mut self.headers);
                     session.header.lowest = stored.lowest;
-                    session.outlasts(stored.not_after_ms);
+                    session.extend_deadline(stored.not_after_ms);
                     continue;
                 }
                 let (record, owner) = decode_owned(&value)?;
                 let record = Record { owner, ..record };
                 self.deadlines.insert((record.not_after_ms, id, sequence));
-                session.outlasts(record.not_after_ms);
+                session.extend_deadline(record.not_after_ms);
                 self.bytes.add(record.owner, record.weight());
-                session.answers += 1;
-                self.answers.insert((id, sequence), record);
+                session.responses += 1;
+                self.responses.insert((id, sequence), record);
             }
         }
         for (id, session) in &self.known {
@@ -162,39 +164,42 @@ impl Sessions {
         Ok(())
     }
 
-    /// How many sessions are remembered.
     pub(super) fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// The last deadline of any remembered command; 0 if there is none.
+    /// The last deadline of any recorded command; 0 if there is none.
     pub(super) fn last_deadline(&self) -> u64 {
         self.deadlines.last().map_or(0, |(not_after_ms, ..)| *not_after_ms)
     }
 
-    /// What to do with a command, at that log time.
-    pub(super) fn judge<B>(&self, command: &Command<B>, now_ms: u64) -> Verdict {
+    /// Decides how to handle a command at log time `now_ms`.
+    pub(super) fn classify<B>(&self, command: &Command<B>, now_ms: u64) -> Verdict {
         if command.sequence == HEADER {
             return Verdict::Refused(Kind::InvalidArgument);
         }
-        if let Some(kind) = untimely(command, now_ms) {
+        if let Some(kind) = deadline_error(command, now_ms) {
             return Verdict::Refused(kind);
         }
         let [sessions, bytes] = self.limits();
         let full = self.bytes.total() >= bytes
-            || self.bytes.would_exceed(command.owner, answer_weight(&command.mutation), bytes);
+            || self.bytes.would_exceed(
+                command.owner,
+                max_response_weight(&command.mutation),
+                bytes,
+            );
         match self.known.get(&command.session) {
             None if full || !self.admits_session(command.owner, sessions) => {
                 Verdict::Refused(Kind::Overloaded)
             }
             None => Verdict::Fresh,
-            Some(session) => match self.answers.get(&(command.session, command.sequence)) {
-                Some(record) => Verdict::Known(record.outcome.clone()),
-                // The session said it had that answer, and it was forgotten.
+            Some(session) => match self.responses.get(&(command.session, command.sequence)) {
+                Some(record) => Verdict::Duplicate(record.outcome.clone()),
+                // The response was acknowledged and discarded.
                 None if command.sequence < session.header.lowest => {
                     Verdict::Refused(Kind::SessionExpired)
                 }
-                None if session.answers >= self.room.answers || full => {
+                None if session.responses >= self.capacity.responses || full => {
                     Verdict::Refused(Kind::Overloaded)
                 }
                 None => Verdict::Fresh,
@@ -205,27 +210,31 @@ impl Sessions {
     /// The limits on sessions, and on the bytes of their results.
     fn limits(&self) -> [usize; 2] {
         let limits = match self.level >= level::MANY_SESSIONS {
-            true => [limits::MANY_SESSIONS_PER_PARTITION, 2 * self.room.bytes],
-            false => [self.room.sessions, self.room.bytes],
+            true => [limits::MANY_SESSIONS_PER_PARTITION, 2 * self.capacity.bytes],
+            false => [self.capacity.sessions, self.capacity.bytes],
         };
         limits.map(|limit| limit << self.limit_doublings)
     }
 
-    /// Whether the children of a split could still take writes. Each inherits all sessions, but half of a doubled limit.
+    /// Whether the children of a split could still take writes. Each inherits all sessions, but has half of the
+    /// parent's limits if those were scaled up.
     pub(super) fn fits_children(&self) -> bool {
         let [sessions, bytes] = self.limits().map(|limit| limit * 3 / 8);
         self.limit_doublings == 0 || (self.known.len() <= sessions && self.bytes.total() <= bytes)
     }
 
     fn admits_session(&self, owner: Owner, limit: usize) -> bool {
-        // An upper bound on its sessions, each of which has a stored header or an answer.
-        let held = self.headers.held(owner) + self.bytes.held(owner) / ANSWER;
+        // An upper bound on its sessions, each of which has a stored header or a response.
+        let held = self.headers.held(owner) + self.bytes.held(owner) / RESPONSE_BYTES;
         is_within_share(held, self.known.len() + 1, limit)
     }
 
-    /// Forgets the answers that the session says it has: with every command, for one that finds no room
-    /// may make some.
-    pub(super) fn forget<B>(&mut self, command: &Command<B>, batch: &mut Batch) -> Result<()> {
+    /// Discards the responses that a command acknowledges. Runs before admission, because it may free the space needed.
+    pub(super) fn discard_acknowledged<B>(
+        &mut self,
+        command: &Command<B>,
+        batch: &mut Batch,
+    ) -> Result<()> {
         let id = command.session;
         let lowest = command.lowest_unanswered.min(command.sequence);
         let known = self.known.get_mut(&id);
@@ -236,8 +245,9 @@ impl Sessions {
         session.set_owner(command.owner, &mut self.headers);
         let header = encode_owned(&session.header, command.owner)?;
         batch.put(Family::Meta, keys::session(self.group, id, HEADER), header);
-        for ((_, sequence), record) in self.answers.extract_if((id, 0)..(id, lowest), |_, _| true) {
-            session.answers -= 1;
+        for ((_, sequence), record) in self.responses.extract_if((id, 0)..(id, lowest), |_, _| true)
+        {
+            session.responses -= 1;
             self.bytes.remove(record.owner, record.weight());
             self.deadlines.remove(&(record.not_after_ms, id, sequence));
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
@@ -245,8 +255,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Remembers an answer.
-    pub(super) fn remember<B>(
+    /// Caches a response.
+    pub(super) fn cache_response<B>(
         &mut self,
         command: &Command<B>,
         outcome: Outcome,
@@ -255,20 +265,20 @@ impl Sessions {
         let id = command.session;
         let session = self.known.entry(id).or_default();
         self.deadlines.remove(&(session.header.not_after_ms, id, HEADER));
-        session.outlasts(command.not_after_ms);
+        session.extend_deadline(command.not_after_ms);
         self.deadlines.insert((session.header.not_after_ms, id, HEADER));
-        self.forget(command, batch)?;
+        self.discard_acknowledged(command, batch)?;
         let record = Record { not_after_ms: command.not_after_ms, outcome, owner: command.owner };
         let stored = encode_owned(&record, record.owner)?;
         batch.put(Family::Meta, keys::session(self.group, id, command.sequence), stored);
         self.deadlines.insert((record.not_after_ms, id, command.sequence));
         self.bytes.add(record.owner, record.weight());
-        self.known.entry(id).or_default().answers += 1;
-        self.answers.insert((id, command.sequence), record);
+        self.known.entry(id).or_default().responses += 1;
+        self.responses.insert((id, command.sequence), record);
         Ok(())
     }
 
-    /// Forgets what nobody may ask for any more at that log time.
+    /// Removes responses and sessions whose deadline is before log time `now_ms`.
     pub(super) fn expire(&mut self, now_ms: u64, batch: &mut Batch) {
         while let Some(&(not_after_ms, id, sequence)) = self.deadlines.first() {
             if not_after_ms >= now_ms {
@@ -277,20 +287,20 @@ impl Sessions {
             self.deadlines.pop_first();
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
             if sequence == HEADER {
-                // Its answers expire no later, so this loop removes them as well.
+                // Its responses expire no later, so this loop removes them as well.
                 if let Some(mut session) = self.known.remove(&id) {
                     session.set_owner(Owner::NONE, &mut self.headers);
                 }
-            } else if let Some(record) = self.answers.remove(&(id, sequence)) {
-                self.known.entry(id).and_modify(|session| session.answers -= 1);
+            } else if let Some(record) = self.responses.remove(&(id, sequence)) {
+                self.known.entry(id).and_modify(|session| session.responses -= 1);
                 self.bytes.remove(record.owner, record.weight());
             }
         }
     }
 }
 
-/// The stored answer to a command, or the refusal if that may have been forgotten. `None` if it was not applied. Blocks.
-pub(super) fn stored_answer(
+/// A command's stored response, or a rejection if that may have been discarded. `None` if it was not applied. Blocks.
+pub(super) fn stored_response(
     engine: &dyn Engine,
     group: GroupId,
     (id, sequence): (SessionId, u64),
@@ -304,19 +314,19 @@ pub(super) fn stored_answer(
         return Ok(Some(decode_owned::<Record>(&stored)?.0.outcome));
     }
     let session: Header = decode_or_default(get(keys::session(group, id, HEADER))?)?;
-    let now_ms = decode_or_default::<super::apply::Header>(get(keys::state(group))?)?.time_ms;
+    let now_ms = decode_or_default::<records::Header>(get(keys::state(group))?)?.time_ms;
     let late = not_after_ms < now_ms;
     let refused =
         Outcome::Refused { code: Kind::SessionExpired.code(), revision: late.then_some(now_ms) };
     Ok((late || sequence < session.lowest).then_some(refused))
 }
 
-/// What a command is refused with if its deadline does not fit that log time.
-pub(super) fn untimely<B>(command: &Command<B>, now_ms: u64) -> Option<Kind> {
+/// The error kind if a command's deadline has passed or is too far ahead of log time.
+pub(super) fn deadline_error<B>(command: &Command<B>, now_ms: u64) -> Option<Kind> {
     if command.not_after_ms < now_ms {
         return Some(Kind::SessionExpired);
     }
-    // Its session would be remembered for so long.
+    // A distant deadline would retain the session for too long.
     let beyond = command.not_after_ms > now_ms.saturating_add(limits::DEADLINE_MS);
     beyond.then_some(Kind::InvalidArgument)
 }
@@ -330,13 +340,13 @@ impl Session {
         }
     }
 
-    fn outlasts(&mut self, not_after_ms: u64) {
+    fn extend_deadline(&mut self, not_after_ms: u64) {
         self.header.not_after_ms = self.header.not_after_ms.max(not_after_ms);
     }
 }
 
-/// The most that the answer to a mutation weighs.
-fn answer_weight<B>(mutation: &Mutation<B>) -> usize {
+/// An upper bound on the size of a mutation's response.
+fn max_response_weight<B>(mutation: &Mutation<B>) -> usize {
     let parts = match mutation {
         Mutation::Batch { changes } => changes.len(),
         Mutation::Commit { part, votes, .. } => match votes.as_deref() {
@@ -345,10 +355,10 @@ fn answer_weight<B>(mutation: &Mutation<B>) -> usize {
         },
         _ => 0,
     };
-    ANSWER + parts * ANSWER_PART
+    RESPONSE_BYTES + parts * RESPONSE_ITEM_BYTES
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::new(Kind::Corruption, "stored session record does not parse")
 }
 

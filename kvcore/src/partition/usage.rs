@@ -12,13 +12,13 @@ use std::sync::Once;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::apply::REVISION;
+use super::records::REVISION;
 use super::replica::Replica;
-use crate::engine::{BULK_BYTES, BULK_ITEMS, Engine, Family, Item, Measure, View, keys};
-use crate::types::transaction::behind;
+use crate::engine::{BULK_BYTES, BULK_ITEMS, Engine, Family, Item, PageLimits, View, keys};
+use crate::types::transaction::prefix_end;
 use crate::types::{GroupId, Result};
 
-/// What a key and a seek cost of the budget, which is in bytes read.
+/// The budget cost of a key and of a seek, in bytes read.
 const KEY_COST: u64 = 256;
 const SEEK_COST: u64 = 16 * 1024;
 /// The size of a page that serves as a sample.
@@ -57,9 +57,9 @@ impl Sum for Amount {
 /// Amounts by sub-prefix.
 #[derive(Debug, Default)]
 pub struct Breakdown {
-    /// By what follows the prefix, up to and including the separator. Keys without one have the empty name.
+    /// Keyed by the bytes after the prefix, through the separator. Keys without one have the empty name.
     pub named: BTreeMap<Vec<u8>, Amount>,
-    /// What is not attributed to a name.
+    /// The amount not attributed to a name.
     pub other: Amount,
     /// Whether amounts were extrapolated, or a name may lack a part that is in `other`.
     pub estimated: bool,
@@ -94,13 +94,13 @@ impl Breakdown {
     }
 }
 
-/// What to measure.
+/// The parameters of a measurement.
 pub struct UsageQuery {
     /// The prefix.
     pub prefix: Bytes,
     /// The byte that ends a sub-prefix; `None` for only a total.
     pub separator: Option<u8>,
-    /// The cost that one partition may have, in bytes read.
+    /// The budget per partition, in bytes read.
     pub budget: u64,
     /// If set, the engine is flushed before the first estimate, which otherwise misses recent writes.
     pub flush: Option<Once>,
@@ -112,14 +112,8 @@ impl Replica {
     /// # Errors
     /// As [`get`](Replica::get).
     pub fn measure_usage(&self, query: &UsageQuery, breakdown: &mut Breakdown) -> Result<()> {
-        let view = self.group().look(|| self.engine.view())?;
-        self.sound(measure(
-            self.engine.as_ref(),
-            view.as_ref(),
-            self.group().tag().group,
-            query,
-            breakdown,
-        ))
+        let (view, group) = (self.engine_view()?, self.group_id());
+        self.check_read(measure(self.engine.as_ref(), view.as_ref(), group, query, breakdown))
     }
 }
 
@@ -131,8 +125,8 @@ fn measure(
     breakdown: &mut Breakdown,
 ) -> Result<()> {
     let start = keys::data(group, &query.prefix);
-    let end =
-        behind(&query.prefix).map_or(keys::data_range(group).end, |end| keys::data(group, &end));
+    let end = prefix_end(&query.prefix)
+        .map_or(keys::data_range(group).end, |end| keys::data(group, &end));
     let mut reader = Reader {
         engine,
         view,
@@ -200,11 +194,15 @@ impl Reader<'_> {
         end.and_then(|end| rest.get(..=end)).unwrap_or_default()
     }
 
-    /// Counts a page, and moves the start of the range behind it. Returns the page, and whether more follows.
+    /// Counts a page, and moves the start of the range past it. Returns the page, and whether more follows.
     fn read(&mut self, range: &mut Range<Vec<u8>>, bytes: usize) -> Result<(Vec<Item>, bool)> {
         // With this many items, a page does not displace the cache.
-        let page =
-            self.view.page(Family::Data, range.clone(), false, Measure::of(BULK_ITEMS, bytes))?;
+        let page = self.view.page(
+            Family::Data,
+            range.clone(),
+            false,
+            PageLimits::of(BULK_ITEMS, bytes),
+        )?;
         for item in &page.items {
             let amount = amount(item);
             self.cost += KEY_COST + amount.bytes;
@@ -216,7 +214,7 @@ impl Reader<'_> {
 
     fn unread(&mut self, range: Range<Vec<u8>>) -> Result<Option<Unread>> {
         self.cost += 2 * SEEK_COST;
-        let one = Measure { items: 1, bytes: 0, whole: 0, head: 0 };
+        let one = PageLimits { items: 1, bytes: 0, whole: 0, head: 0 };
         let edge = |reverse| {
             self.view
                 .page(Family::Data, range.clone(), reverse, one)

@@ -61,7 +61,7 @@ fn the_number_of_names_is_bounded_and_the_total_is_kept() {
 
 #[cfg(feature = "rocksdb")]
 #[test]
-fn large_prefixes_are_estimated_also_behind_many_small_ones() {
+fn large_prefixes_after_many_small_ones_are_estimated() {
     let dir = tempfile::tempdir().unwrap();
     let options = crate::engine::RocksOptions {
         memory_limit: 256 << 20,

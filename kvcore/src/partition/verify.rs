@@ -3,34 +3,34 @@
 use crate::engine::{Family, View, keys};
 use crate::types::{Error, GroupId, Kind, PartitionId, Result, Revision};
 
-use super::apply::{Header, parse_stored};
 use super::entry::Entry;
+use super::records::{self, Header, parse_stored};
 use super::sessions::Sessions;
 use super::transactions::{self, Locks};
 use super::watch::{self, Feed, Journal};
-use super::{expiry, key_groups, records, split};
+use super::{expiry, key_groups, split};
 
 /// How many pairs are read at once.
 const PAGE: usize = 1024;
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// What a partition holds.
+/// A partition's totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Its keys.
+    /// The number of keys.
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
-    /// The sessions that it remembers.
+    /// The number of sessions.
     pub sessions: usize,
     /// Its revision counter.
     pub revision: Revision,
 }
 
-/// Reads everything that is stored of a partition.
+/// Reads and verifies all of a partition's stored state.
 ///
 /// # Errors
-/// `Corruption` for the first thing that does not make sense; what the view says.
+/// `Corruption` for the first invalid record; errors of the view.
 pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     let group = GroupId::Partition(partition);
     let header = Header::read(view, group)?;
@@ -41,11 +41,11 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     transactions::apply::load(&Locks::default(), view, group)?;
     expiry::apply::State::default().load(view, group)?;
     records::each(view, keys::expiry_range(group), usize::MAX, &mut |item| {
-        records::decode::<expiry::apply::Record>(&item.value).map(drop)
+        records::decode::<expiry::record::Record>(&item.value).map(drop)
     })?;
     Journal::new(group, Feed::default()).load(view)?;
     records::each(view, keys::journal_from(group, 0), usize::MAX, &mut |item| {
-        watch::apply::changes(&item.value).map(drop)
+        watch::format::changes(&item.value).map(drop)
     })?;
     let mut tally =
         Tally { sessions: sessions.len(), revision: header.revision, ..Tally::default() };
@@ -72,7 +72,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     }
 }
 
-/// Whether that could be an entry of a partition's log; how many commands it holds.
+/// Verifies that a log entry decodes, and returns its number of commands.
 ///
 /// # Errors
 /// `Corruption`, `Unsupported`.

@@ -8,26 +8,26 @@ use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::replica::Replica;
-use super::sessions::stored_answer;
+use super::sessions::stored_response;
 use super::transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 use crate::types::coordination::Coordination;
 use crate::types::transaction::{AttemptId, Priority};
 use crate::types::{Command, Consistency, Mutation, Outcome, Owner, Result, SessionId};
 
-/// The longest that a plain write waits for locks before its client is told to retry.
+/// The longest that a plain write waits for locks before its client must retry.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// Applies a command exactly once, if this replica leads. `held` is dropped when the command takes
-    /// up no room here any more: later than the call, if the caller gives up with it in flight.
+    /// Applies a command exactly once, if this replica leads. `guard` is dropped once the command no longer occupies
+    /// memory here, which may be after the call is cancelled.
     ///
     /// # Errors
     /// `Unavailable` if it does not lead or a key is locked, `Overloaded`, `SessionExpired`, `Timeout`, `Internal`.
-    pub async fn write(&self, command: Command, held: Box<dyn Send>) -> Result<Outcome> {
+    pub async fn write(&self, command: Command, guard: Box<dyn Send>) -> Result<Outcome> {
         self.check_placed(command.mutation.keys())?;
         self.expire_accessed(command.mutation.observed()).await?;
         let write = trace_span!(target: "stages", "write");
-        self.proposer.propose(command, held).instrument(write).await
+        self.proposer.propose(command, guard).instrument(write).await
     }
 
     /// As [`write`](Replica::write), but waits for locks, for up to half of the caller's timeout.
@@ -37,29 +37,29 @@ impl Replica {
     pub async fn write_in_turn(
         &self,
         command: Command,
-        held: Box<dyn Send>,
+        guard: Box<dyn Send>,
         timeout: Duration,
     ) -> Result<Outcome> {
-        // Waiting needs a copy of the command, which partitions without transactions are spared.
+        // Waiting needs a copy of the command. Avoid that in partitions without transactions.
         match self.locks.used() {
-            false => self.write(command, held).await,
-            true => Box::pin(self.write_waiting(command, held, timeout)).await,
+            false => self.write(command, guard).await,
+            true => Box::pin(self.write_waiting(command, guard, timeout)).await,
         }
     }
 
     async fn write_waiting(
         &self,
         command: Command,
-        held: Box<dyn Send>,
+        guard: Box<dyn Send>,
         timeout: Duration,
     ) -> Result<Outcome> {
         let longest = LOCK_WAIT.min(timeout / 2);
         let deadline = Instant::now() + longest;
-        let (priority, held) = (self.new_priority(), Arc::new(Mutex::new(held)));
+        let (priority, guard) = (self.new_priority(), Arc::new(Mutex::new(guard)));
         let _release = self.reservations.release_on_drop(priority);
         let mut turn = priority;
         loop {
-            let outcome = self.try_write(command.clone(), turn, Box::new(held.clone())).await?;
+            let outcome = self.try_write(command.clone(), turn, Box::new(guard.clone())).await?;
             let left = deadline.saturating_duration_since(Instant::now());
             if outcome != Outcome::Contended || left.is_zero() {
                 return self.proposer.result_of(outcome);
@@ -79,7 +79,7 @@ impl Replica {
         &self,
         command: Command,
         priority: Priority,
-        held: Box<dyn Send>,
+        guard: Box<dyn Send>,
     ) -> Result<Outcome> {
         if self.must_wait(&command.mutation, priority) {
             return Ok(Outcome::Contended);
@@ -88,7 +88,7 @@ impl Replica {
         self.expire_accessed(command.mutation.observed()).await?;
         let outcome = self
             .proposer
-            .submit(command, held)
+            .submit(command, guard)
             .instrument(trace_span!(target: "stages", "write"))
             .await?;
         if matches!(outcome, Outcome::Committed { .. }) {
@@ -107,7 +107,7 @@ impl Replica {
             .await
     }
 
-    /// What a retry of a session's command would be answered with here, unless it would be applied.
+    /// The response that a retry of a command would get; `None` if the retry would be applied.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
@@ -116,12 +116,14 @@ impl Replica {
         command: (SessionId, u64),
         not_after_ms: u64,
     ) -> Result<Option<Outcome>> {
-        self.prove(Consistency::Linearizable).await?;
+        self.ensure_fresh(Consistency::Linearizable).await?;
         let (group, engine) = (self.group().clone(), self.engine.clone());
         let read = move || {
-            group.look(|| stored_answer(engine.as_ref(), group.tag().group, command, not_after_ms))
+            group.read_state(|| {
+                stored_response(engine.as_ref(), group.tag().group, command, not_after_ms)
+            })
         };
-        self.sound(self.readers.read(read).await)
+        self.check_read(self.readers.read(read).await)
     }
 
     /// Whether a mutation conflicts with a lock or an older reservation, or may take no locks now.
@@ -129,7 +131,7 @@ impl Replica {
         matches!(mutation, Mutation::Prepare { .. })
             && (self.locks.is_full() || self.tracker.is_draining())
             || self.locks.blocks(mutation.accesses())
-            || self.reservations.hold_back(priority, || Arc::new(mutation.accesses().collect()))
+            || self.reservations.must_wait(priority, || Arc::new(mutation.accesses().collect()))
     }
 
     /// Reserves keys, and waits for their turn. False if that takes longer than `wait`. The reservation then lasts for
@@ -151,11 +153,11 @@ impl Replica {
 
     /// The priority of an operation that begins now.
     pub fn new_priority(&self) -> Priority {
-        let began_ms = self.reservations.after_all(self.time.now_ms());
-        Priority { began_ms, nonce: self.seam.entropy.next_u64() }
+        let began_ms = self.reservations.next_start_ms(self.time.now_ms());
+        Priority { began_ms, nonce: self.env.entropy.next_u64() }
     }
 
-    /// The partition's log time, which is meaningful only if it is ahead of cluster time. To be called at least once a second.
+    /// The partition's log time, which is meaningful only if it is ahead of cluster time. Call at least once a second.
     pub fn log_time_ms(&self) -> u64 {
         self.log_history.observe()
     }
@@ -163,7 +165,7 @@ impl Replica {
     /// Starts an attempt at two-phase commit, with this partition as its home.
     pub fn coordinate(&self) -> Coordinating {
         // A commit without other partitions reports nonce 0.
-        self.locks.coordinate(self.partition(), self.seam.entropy.next_u64().max(1))
+        self.locks.coordinate(self.partition(), self.env.entropy.next_u64().max(1))
     }
 
     /// Whether the coordinator of an attempt is still running here.

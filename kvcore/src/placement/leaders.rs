@@ -1,21 +1,21 @@
 //! Chooses the preferred leader of each partition.
 
-use super::level::{Exchange, level};
-use super::load::{Fit, Loads};
-use super::ring::{Place, Weighted};
+use super::balance::{Transferable, balance};
+use super::load::{Loads, Rounding};
+use super::ring::{NodeIndex, Weighted};
 use super::share::leader_shares;
 
-/// The node that should lead each partition, one of `nodes`; None where there are none. As many of
-/// the leaders in `preferred` as can do so stay. `orders` has the ring order of each partition.
+/// Chooses each partition's leader among its `nodes`; `None` if it has none. Keeps as many `preferred` leaders as
+/// possible. `orders` has each partition's ring order.
 pub(super) fn choose(
-    preferred: impl Iterator<Item = Option<Place>>,
-    nodes: &[Vec<Place>],
+    preferred: impl Iterator<Item = Option<NodeIndex>>,
+    nodes: &[Vec<NodeIndex>],
     members: &[&Weighted],
-    orders: &[Vec<Place>],
-) -> Vec<Option<Place>> {
+    orders: &[Vec<NodeIndex>],
+) -> Vec<Option<NodeIndex>> {
     let shares = leader_shares(members, nodes.len() as u64);
-    // To have another one lead moves no data.
-    let mut loads = Loads::new(shares.into_values(), Fit::Close);
+    // Changing a leader moves no data.
+    let mut loads = Loads::new(shares.into_values(), Rounding::Tight);
     let mut chosen = Vec::with_capacity(nodes.len());
     for (nodes, leader) in nodes.iter().zip(preferred.chain(std::iter::repeat(None))) {
         let leader = leader.filter(|leader| nodes.contains(leader));
@@ -24,20 +24,20 @@ pub(super) fn choose(
     }
     let mut leaders = Leaders { chosen, nodes, orders };
     leaders.fill_gaps(&mut loads);
-    level(&mut loads, &mut leaders);
+    balance(&mut loads, &mut leaders);
     leaders.chosen
 }
 
 struct Leaders<'a> {
-    chosen: Vec<Option<Place>>,
+    chosen: Vec<Option<NodeIndex>>,
     /// The nodes that hold each partition.
-    nodes: &'a [Vec<Place>],
+    nodes: &'a [Vec<NodeIndex>],
     /// For each partition, all members in its ring order.
-    orders: &'a [Vec<Place>],
+    orders: &'a [Vec<NodeIndex>],
 }
 
 impl Leaders<'_> {
-    /// Gives every partition a leader: of its nodes, the first with room in its ring order.
+    /// Assigns each missing leader: the partition's first node in ring order with spare capacity.
     fn fill_gaps(&mut self, loads: &mut Loads) {
         for ((leader, nodes), order) in self.chosen.iter_mut().zip(self.nodes).zip(self.orders) {
             if leader.is_some() {
@@ -45,27 +45,32 @@ impl Leaders<'_> {
             }
             let mut held = order.iter().copied().filter(|node| nodes.contains(node));
             *leader = held
-                .find(|node| loads.has_room(*node))
+                .find(|node| loads.has_capacity(*node))
                 .or_else(|| loads.lightest(nodes.iter().copied()));
             leader.iter().for_each(|leader| loads.add(*leader));
         }
     }
 }
 
-impl Exchange for Leaders<'_> {
-    fn offer(&self, taker: Place, donor: Place, taken: &[usize]) -> Option<usize> {
+impl Transferable for Leaders<'_> {
+    fn best_partition(
+        &self,
+        recipient: NodeIndex,
+        donor: NodeIndex,
+        taken: &[usize],
+    ) -> Option<usize> {
         let partitions = self.chosen.iter().zip(self.nodes).enumerate();
         let offered = partitions.filter(|(partition, (leader, nodes))| {
-            **leader == Some(donor) && nodes.contains(&taker) && !taken.contains(partition)
+            **leader == Some(donor) && nodes.contains(&recipient) && !taken.contains(partition)
         });
         offered.map(|(partition, _)| partition).min_by_key(|partition| {
-            self.orders.get(*partition)?.iter().position(|node| *node == taker)
+            self.orders.get(*partition)?.iter().position(|node| *node == recipient)
         })
     }
 
-    fn exchange(&mut self, partition: usize, taker: Place, _: Place) {
+    fn transfer(&mut self, partition: usize, recipient: NodeIndex, _: NodeIndex) {
         if let Some(leader) = self.chosen.get_mut(partition) {
-            *leader = Some(taker);
+            *leader = Some(recipient);
         }
     }
 }

@@ -2,145 +2,142 @@
 
 use std::cmp::Ordering;
 
-use super::ring::Place;
+use super::ring::NodeIndex;
 use super::share::REPLICA;
-use crate::types::{Bug, planted};
+use crate::types::{Bug, injected};
 
-/// The load of every member. What is counted, replicas or leaderships, is the owner's business.
+/// The load of every member, in replicas or leaderships.
 pub(super) struct Loads {
-    by_place: Vec<Load>,
+    by_node: Vec<Load>,
 }
 
 #[derive(Clone, Copy)]
 struct Load {
-    /// In millionths of what is counted; at least 1.
+    /// The fair share, in millionths; at least 1.
     share: u64,
     held: u64,
-    fit: Fit,
+    rounding: Rounding,
 }
 
-/// How near to its share a load is to be: within a twentieth of it.
+/// How the bounds of 5% around the fair share are rounded.
 #[derive(Clone, Copy)]
-pub(super) enum Fit {
-    /// And what is left to the next whole number: for what is costly to move.
+pub(super) enum Rounding {
+    /// Outward, for load that is costly to move.
     Loose,
-    /// Or the whole number next to it, if that is farther: as even as can be where little is held.
-    Close,
+    /// Inward, but always allowing the integers next to the share. Keeps small counts as even as possible.
+    Tight,
 }
 
 impl Load {
-    /// The most it may hold.
-    fn cap(self) -> u64 {
-        if planted(Bug::Heap) {
+    fn upper_bound(self) -> u64 {
+        if injected(Bug::Heap) {
             return u64::MAX;
         }
-        match self.fit {
-            Fit::Loose => (self.share * 105).div_ceil(100 * REPLICA),
-            Fit::Close => self.share.div_ceil(REPLICA).max(self.share * 105 / (100 * REPLICA)),
+        match self.rounding {
+            Rounding::Loose => (self.share * 105).div_ceil(100 * REPLICA),
+            Rounding::Tight => self.share.div_ceil(REPLICA).max(self.share * 105 / (100 * REPLICA)),
         }
     }
 
-    /// The least it should hold.
-    fn least(self) -> u64 {
-        if planted(Bug::Heap) {
+    fn lower_bound(self) -> u64 {
+        if injected(Bug::Heap) {
             return 0;
         }
-        match self.fit {
-            Fit::Loose => self.share * 95 / (100 * REPLICA),
-            Fit::Close => (self.share / REPLICA).min((self.share * 95).div_ceil(100 * REPLICA)),
+        match self.rounding {
+            Rounding::Loose => self.share * 95 / (100 * REPLICA),
+            Rounding::Tight => {
+                (self.share / REPLICA).min((self.share * 95).div_ceil(100 * REPLICA))
+            }
         }
     }
 
-    /// Compares what one more would make of each, as a part of its share.
-    fn taking(self, other: Load) -> Ordering {
+    /// Compares loads relative to their shares, for adding one unit.
+    fn cmp_for_add(self, other: Load) -> Ordering {
         ((2 * self.held + 1) * other.share).cmp(&((2 * other.held + 1) * self.share))
     }
 
-    /// Compares what one less would make of each, as a part of its share. The loads are doubled,
-    /// and moved by one to the other side so as not to fall below zero.
-    fn giving(self, other: Load) -> Ordering {
+    /// Compares loads relative to their shares, for removing one unit: `(2 * held - 1) / share`, rearranged to avoid
+    /// underflow.
+    fn cmp_for_remove(self, other: Load) -> Ordering {
         let (left, right) = (2 * self.held * other.share, 2 * other.held * self.share);
         (left + self.share).cmp(&(right + other.share))
     }
 }
 
 impl Loads {
-    /// Nothing held yet, and these shares in millionths.
-    pub(super) fn new(shares: impl IntoIterator<Item = u64>, fit: Fit) -> Loads {
-        let loads = shares.into_iter().map(|share| Load { share, held: 0, fit });
-        Loads { by_place: loads.collect() }
+    /// Zero loads with these shares, in millionths.
+    pub(super) fn new(shares: impl IntoIterator<Item = u64>, rounding: Rounding) -> Loads {
+        let loads = shares.into_iter().map(|share| Load { share, held: 0, rounding });
+        Loads { by_node: loads.collect() }
     }
 
-    /// Counts one more on `node`.
-    pub(super) fn add(&mut self, node: Place) {
-        if let Some(load) = self.by_place.get_mut(node) {
+    pub(super) fn add(&mut self, node: NodeIndex) {
+        if let Some(load) = self.by_node.get_mut(node) {
             load.held += 1;
         }
     }
 
-    /// Counts one less on `node`.
-    pub(super) fn remove(&mut self, node: Place) {
-        if let Some(load) = self.by_place.get_mut(node) {
+    pub(super) fn remove(&mut self, node: NodeIndex) {
+        if let Some(load) = self.by_node.get_mut(node) {
             load.held = load.held.saturating_sub(1);
         }
     }
 
-    /// Whether `node` may hold one more.
-    pub(super) fn has_room(&self, node: Place) -> bool {
-        self.by_place.get(node).is_some_and(|load| load.held < load.cap())
+    pub(super) fn has_capacity(&self, node: NodeIndex) -> bool {
+        self.by_node.get(node).is_some_and(|load| load.held < load.upper_bound())
     }
 
-    /// Whether everyone holds what it should.
-    pub(super) fn is_level(&self) -> bool {
-        self.by_place.iter().all(|load| load.held >= load.least() && load.held <= load.cap())
+    /// Whether every load is within its bounds.
+    pub(super) fn is_balanced(&self) -> bool {
+        self.by_node
+            .iter()
+            .all(|load| load.held >= load.lower_bound() && load.held <= load.upper_bound())
     }
 
-    /// Whether it is worth it that `taker` gets one from `donor`.
+    /// Whether moving one unit from `donor` to `recipient` improves the balance.
     ///
-    /// It is when one of them comes within its bounds, or nearer to them, and the other does not
-    /// leave them; or when both are on the wrong side, and the heavier gives to the lighter. So an
-    /// exchange lowers the number by which all nodes together are out of bounds, or keeps that and
-    /// lowers the sum of held²/share: exchanges come to an end.
-    pub(super) fn is_worth(&self, taker: Place, donor: Place) -> bool {
-        let (Some(to), Some(from)) = (self.by_place.get(taker), self.by_place.get(donor)) else {
+    /// It does if one node gets closer to its bounds and the other stays within its own, or if both are on the same side
+    /// of their bounds and the donor is more loaded. Each move thus lowers the total bound violation, or keeps it and
+    /// lowers the sum of held²/share, so balancing terminates.
+    pub(super) fn improves_balance(&self, recipient: NodeIndex, donor: NodeIndex) -> bool {
+        let (Some(to), Some(from)) = (self.by_node.get(recipient), self.by_node.get(donor)) else {
             return false;
         };
-        let (lacks, exceeds) = (to.held < to.least(), from.held > from.cap());
-        let (has_room, can_spare) = (to.held < to.cap(), from.held > from.least());
+        let (lacks, exceeds) = (to.held < to.lower_bound(), from.held > from.upper_bound());
+        let (has_capacity, can_spare) =
+            (to.held < to.upper_bound(), from.held > from.lower_bound());
         let is_lighter = (2 * to.held + 1) * from.share + to.share < 2 * from.held * to.share;
-        (lacks && (can_spare || is_lighter)) || (exceeds && (has_room || is_lighter))
+        (lacks && (can_spare || is_lighter)) || (exceeds && (has_capacity || is_lighter))
     }
 
-    /// Every node, the one that should take first.
-    pub(super) fn lightest_first(&self) -> Vec<Place> {
-        self.sorted(|left, right| left.taking(right))
+    pub(super) fn lightest_first(&self) -> Vec<NodeIndex> {
+        self.sorted(|left, right| left.cmp_for_add(right))
     }
 
-    /// Every node, the one that should give first.
-    pub(super) fn heaviest_first(&self) -> Vec<Place> {
-        self.sorted(|left, right| right.giving(left))
+    pub(super) fn heaviest_first(&self) -> Vec<NodeIndex> {
+        self.sorted(|left, right| right.cmp_for_remove(left))
     }
 
-    fn sorted(&self, order: impl Fn(Load, Load) -> Ordering) -> Vec<Place> {
-        let mut loads: Vec<(Place, Load)> = self.by_place.iter().copied().enumerate().collect();
+    fn sorted(&self, order: impl Fn(Load, Load) -> Ordering) -> Vec<NodeIndex> {
+        let mut loads: Vec<(NodeIndex, Load)> = self.by_node.iter().copied().enumerate().collect();
         loads.sort_by(|left, right| order(left.1, right.1));
         loads.into_iter().map(|(node, _)| node).collect()
     }
 
-    /// The one of `nodes` that should take; of equals, the one with the lowest id.
-    pub(super) fn lightest(&self, nodes: impl IntoIterator<Item = Place>) -> Option<Place> {
-        let loads = nodes.into_iter().filter_map(|node| Some((node, *self.by_place.get(node)?)));
-        let order = |left: &(Place, Load), right: &(Place, Load)| {
-            left.1.taking(right.1).then(left.0.cmp(&right.0))
+    /// The least loaded of `nodes`. Ties go to the lowest id.
+    pub(super) fn lightest(&self, nodes: impl IntoIterator<Item = NodeIndex>) -> Option<NodeIndex> {
+        let loads = nodes.into_iter().filter_map(|node| Some((node, *self.by_node.get(node)?)));
+        let order = |left: &(NodeIndex, Load), right: &(NodeIndex, Load)| {
+            left.1.cmp_for_add(right.1).then(left.0.cmp(&right.0))
         };
         loads.min_by(order).map(|(node, _)| node)
     }
 
-    /// The one of `nodes` that should give; of equals, the one with the lowest id.
-    pub(super) fn heaviest(&self, nodes: impl IntoIterator<Item = Place>) -> Option<Place> {
-        let loads = nodes.into_iter().filter_map(|node| Some((node, *self.by_place.get(node)?)));
-        let order = |left: &(Place, Load), right: &(Place, Load)| {
-            right.1.giving(left.1).then(left.0.cmp(&right.0))
+    /// The most loaded of `nodes`. Ties go to the lowest id.
+    pub(super) fn heaviest(&self, nodes: impl IntoIterator<Item = NodeIndex>) -> Option<NodeIndex> {
+        let loads = nodes.into_iter().filter_map(|node| Some((node, *self.by_node.get(node)?)));
+        let order = |left: &(NodeIndex, Load), right: &(NodeIndex, Load)| {
+            right.1.cmp_for_remove(left.1).then(left.0.cmp(&right.0))
         };
         loads.min_by(order).map(|(node, _)| node)
     }

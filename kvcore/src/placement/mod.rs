@@ -14,7 +14,7 @@
 //!    bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016). A partition's replicas go to distinct
 //!    failure zones while unused zones remain, even if that exceeds the bound.
 //! 3. While a node is below 0.95 times its share or above its bound, the least loaded node takes a
-//!    replica from the most loaded (`level`). A new node gets its data in this step, and no more
+//!    replica from the most loaded (`balance`). A new node gets its data in this step, and no more
 //!    than it needs.
 //!
 //! A node's fair share (`share`) is proportional to its weight, but capped at one replica of each
@@ -29,8 +29,8 @@
 //!
 //! All of this counts partitions. `skew` proposes exchanges where their bytes or requests are uneven.
 
+mod balance;
 mod leaders;
-mod level;
 mod load;
 mod plan;
 mod replicas;
@@ -42,6 +42,9 @@ mod target;
 
 pub use plan::{Step, plan};
 pub use ring::{Ring, Weighted};
-pub use skew::{Shift, relief};
+pub use skew::{Shift, rebalance_candidates};
 pub use table::{Assignment, Replica, Table};
 pub use target::{Goal, Target, target, target_avoiding};
+
+// Released name.
+pub use self::rebalance_candidates as relief;

@@ -23,12 +23,12 @@ pub struct Step {
 /// urgent first:
 ///
 /// 1. partitions grow, those with the fewest replicas first;
-/// 2. nodes that are to hold nothing any more are replaced;
+/// 2. replicas on departing nodes are replaced;
 /// 3. the other replacements;
 /// 4. partitions shrink.
 ///
 /// Steps of different partitions do not depend on each other; those of one partition may be taken
-/// one at a time in any order. Partitions that only one of the two knows are left alone.
+/// one at a time in any order. Partitions missing from either argument are ignored.
 pub fn plan(current: &[Vec<NodeId>], target: &Target) -> Vec<Step> {
     let staying: BTreeSet<NodeId> =
         target.partitions.iter().flat_map(|goal| goal.nodes.iter().copied()).collect();
@@ -39,13 +39,13 @@ pub fn plan(current: &[Vec<NodeId>], target: &Target) -> Vec<Step> {
         let held: BTreeSet<NodeId> = held.iter().copied().collect();
         let goal: BTreeSet<NodeId> = goal.nodes.iter().copied().collect();
         let mut adds = goal.difference(&held).copied();
-        // When there is less to add than to remove, those that leave are the ones replaced.
+        // With fewer additions than removals, replace departing nodes first.
         let (stay, leave): (Vec<NodeId>, Vec<NodeId>) =
             held.difference(&goal).partition(|node| staying.contains(node));
         for remove in leave.into_iter().chain(stay) {
             let add = adds.next();
             let urgency = match add {
-                Some(_) if !staying.contains(&remove) => Urgency::Leaver,
+                Some(_) if !staying.contains(&remove) => Urgency::Drain,
                 Some(_) => Urgency::Balance,
                 None => Urgency::Shrink,
             };
@@ -64,7 +64,7 @@ pub fn plan(current: &[Vec<NodeId>], target: &Target) -> Vec<Step> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Growth { replicas: usize },
-    Leaver,
+    Drain,
     Balance,
     Shrink,
 }
@@ -115,8 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn leavers_are_replaced_before_the_rest_is_balanced() {
-        // Node 9 leaves; node 4 has come.
+    fn departing_nodes_are_replaced_before_balancing() {
+        // Node 9 leaves; node 4 has joined.
         let current: [&[u64]; 4] = [&[1, 2], &[1, 2, 3], &[2, 9], &[1, 3]];
         let goals: [&[u64]; 4] = [&[1, 4], &[1, 2], &[2, 3], &[1, 2, 3]];
         assert_eq!(planned(&current, &goals), [(3, 2, 0), (2, 3, 9), (0, 4, 2), (1, 0, 3)]);
@@ -147,7 +147,7 @@ mod tests {
             let steps = plan(&held, &goal);
             prop_assert_eq!(&steps, &plan(&held, &goal));
             for (taken, step) in steps.iter().enumerate() {
-                // A new metadata leader that plans again midway goes on with the same steps.
+                // A new metadata leader that replans midway gets the same steps.
                 let mut rest = plan(&held, &goal);
                 rest.sort();
                 let mut expected = steps[taken..].to_vec();
@@ -161,7 +161,7 @@ mod tests {
                 if let Some(node) = step.remove {
                     prop_assert!(nodes.contains(&node));
                     nodes.retain(|held| *held != node);
-                    prop_assert!(!nodes.is_empty(), "nobody is left to copy from");
+                    prop_assert!(!nodes.is_empty(), "no replica is left to copy from");
                 }
             }
             prop_assert_eq!(plan(&held, &goal), []);

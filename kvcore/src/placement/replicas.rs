@@ -1,20 +1,20 @@
 //! Assigns each partition's replicas to nodes.
 
-use super::level::{Exchange, level};
-use super::load::{Fit, Loads};
-use super::ring::{Place, Weighted};
+use super::balance::{Transferable, balance};
+use super::load::{Loads, Rounding};
+use super::ring::{NodeIndex, Weighted};
 use super::share::replica_shares;
 
-/// The nodes that should hold each partition, in order: `copies` of `members` each, and as many of
-/// those in `held` as can stay. `orders` has the ring order of each partition.
-pub(super) fn settle(
-    mut held: Vec<Vec<Place>>,
+/// Assigns `copies` members to each partition, sorted, keeping as many of `held` as possible. `orders` has each
+/// partition's ring order.
+pub(super) fn assign(
+    mut held: Vec<Vec<NodeIndex>>,
     members: &[&Weighted],
-    orders: &[Vec<Place>],
+    orders: &[Vec<NodeIndex>],
     copies: usize,
-) -> Vec<Vec<Place>> {
+) -> Vec<Vec<NodeIndex>> {
     let shares = replica_shares(members, held.len() as u64, copies);
-    let mut loads = Loads::new(shares.into_values(), Fit::Loose);
+    let mut loads = Loads::new(shares.into_values(), Rounding::Loose);
     for nodes in &mut held {
         nodes.sort_unstable();
         nodes.dedup();
@@ -24,7 +24,7 @@ pub(super) fn settle(
     replicas.drop_excess(&mut loads, copies);
     replicas.fill_gaps(&mut loads, copies);
     replicas.spread_zones(&mut loads);
-    level(&mut loads, &mut replicas);
+    balance(&mut loads, &mut replicas);
     for nodes in &mut replicas.nodes {
         nodes.sort_unstable();
     }
@@ -33,20 +33,19 @@ pub(super) fn settle(
 
 struct Replicas<'a> {
     /// The nodes that hold each partition.
-    nodes: Vec<Vec<Place>>,
+    nodes: Vec<Vec<NodeIndex>>,
     /// For each partition, all members in its ring order.
-    orders: &'a [Vec<Place>],
+    orders: &'a [Vec<NodeIndex>],
     zones: Zones,
 }
 
 impl Replicas<'_> {
-    /// Takes from partitions that have more than `copies` replicas, from the heaviest nodes first
-    /// but so that no zone is lost.
+    /// Removes replicas beyond `copies`, from the most loaded nodes first, preserving zone diversity.
     fn drop_excess(&mut self, loads: &mut Loads, copies: usize) {
         for nodes in &mut self.nodes {
             while nodes.len() > copies {
-                let doubled = self.zones.doubled(nodes);
-                let from = if doubled.is_empty() { nodes.clone() } else { doubled };
+                let sharing_a_zone = self.zones.sharing_a_zone(nodes);
+                let from = if sharing_a_zone.is_empty() { nodes.clone() } else { sharing_a_zone };
                 let Some(node) = loads.heaviest(from) else { break };
                 nodes.retain(|held| *held != node);
                 loads.remove(node);
@@ -54,13 +53,15 @@ impl Replicas<'_> {
         }
     }
 
-    /// Gives every partition `copies` replicas, as far as there are members.
+    /// Gives every partition `copies` replicas, if there are enough members.
     fn fill_gaps(&mut self, loads: &mut Loads, copies: usize) {
         for (nodes, order) in self.nodes.iter_mut().zip(self.orders) {
             while nodes.len() < copies {
                 let others = order.iter().copied().filter(|node| !nodes.contains(node));
-                let fresh = first_with_room(loads, self.zones.fresh(nodes, order));
-                let Some(node) = fresh.or_else(|| first_with_room(loads, others)) else { break };
+                let fresh = first_with_capacity(loads, self.zones.in_unused_zones(nodes, order));
+                let Some(node) = fresh.or_else(|| first_with_capacity(loads, others)) else {
+                    break;
+                };
                 nodes.push(node);
                 loads.add(node);
             }
@@ -68,26 +69,25 @@ impl Replicas<'_> {
     }
 
     /// Moves replicas out of zones that hold several of one partition into zones that hold none.
-    /// That is needed only after zones have come or changed: gaps are filled by the same rule.
+    /// Needed only after zones are added or changed, because `fill_gaps` follows the same rule.
     fn spread_zones(&mut self, loads: &mut Loads) {
         for (nodes, order) in self.nodes.iter_mut().zip(self.orders) {
-            while let Some(donor) = loads.heaviest(self.zones.doubled(nodes)) {
-                let fresh = first_with_room(loads, self.zones.fresh(nodes, order));
-                let Some(taker) = fresh else { break };
-                replace(nodes, taker, donor);
-                loads.add(taker);
+            while let Some(donor) = loads.heaviest(self.zones.sharing_a_zone(nodes)) {
+                let fresh = first_with_capacity(loads, self.zones.in_unused_zones(nodes, order));
+                let Some(recipient) = fresh else { break };
+                replace(nodes, recipient, donor);
+                loads.add(recipient);
                 loads.remove(donor);
             }
         }
     }
 
-    /// Whether `taker` may take the place of `donor` among `nodes`: it is not there yet, and no
-    /// zone is lost by it.
-    fn may_take(&self, nodes: &[Place], taker: Place, donor: Place) -> bool {
-        if !nodes.contains(&donor) || nodes.contains(&taker) {
+    /// Whether `recipient` can replace `donor` in `nodes` without duplicating a node or reducing zone diversity.
+    fn may_take(&self, nodes: &[NodeIndex], recipient: NodeIndex, donor: NodeIndex) -> bool {
+        if !nodes.contains(&donor) || nodes.contains(&recipient) {
             return false;
         }
-        let (to, from) = (self.zones.of_node(taker), self.zones.of_node(donor));
+        let (to, from) = (self.zones.of_node(recipient), self.zones.of_node(donor));
         let held = |zone| {
             let mut others = nodes.iter().filter(|node| **node != donor);
             others.any(|node| self.zones.of_node(*node) == zone)
@@ -96,30 +96,38 @@ impl Replicas<'_> {
     }
 }
 
-impl Exchange for Replicas<'_> {
-    fn offer(&self, taker: Place, donor: Place, taken: &[usize]) -> Option<usize> {
+impl Transferable for Replicas<'_> {
+    fn best_partition(
+        &self,
+        recipient: NodeIndex,
+        donor: NodeIndex,
+        taken: &[usize],
+    ) -> Option<usize> {
         let partitions = self.nodes.iter().enumerate().filter(|(partition, nodes)| {
-            self.may_take(nodes, taker, donor) && !taken.contains(partition)
+            self.may_take(nodes, recipient, donor) && !taken.contains(partition)
         });
         partitions.map(|(partition, _)| partition).min_by_key(|partition| {
-            self.orders.get(*partition)?.iter().position(|node| *node == taker)
+            self.orders.get(*partition)?.iter().position(|node| *node == recipient)
         })
     }
 
-    fn exchange(&mut self, partition: usize, taker: Place, donor: Place) {
+    fn transfer(&mut self, partition: usize, recipient: NodeIndex, donor: NodeIndex) {
         if let Some(nodes) = self.nodes.get_mut(partition) {
-            replace(nodes, taker, donor);
+            replace(nodes, recipient, donor);
         }
     }
 }
 
-fn replace(nodes: &mut [Place], taker: Place, donor: Place) {
-    nodes.iter_mut().filter(|node| **node == donor).for_each(|node| *node = taker);
+fn replace(nodes: &mut [NodeIndex], recipient: NodeIndex, donor: NodeIndex) {
+    nodes.iter_mut().filter(|node| **node == donor).for_each(|node| *node = recipient);
 }
 
-/// The first that may hold one more; if none may, the one to which one more matters least.
-fn first_with_room(loads: &Loads, nodes: impl Iterator<Item = Place> + Clone) -> Option<Place> {
-    let first = nodes.clone().find(|node| loads.has_room(*node));
+/// The first node with spare capacity, or else the least loaded.
+fn first_with_capacity(
+    loads: &Loads,
+    nodes: impl Iterator<Item = NodeIndex> + Clone,
+) -> Option<NodeIndex> {
+    let first = nodes.clone().find(|node| loads.has_capacity(*node));
     first.or_else(|| loads.lightest(nodes))
 }
 
@@ -134,24 +142,25 @@ impl Zones {
         Zones(members.iter().map(zone).collect())
     }
 
-    fn of_node(&self, node: Place) -> Option<usize> {
+    fn of_node(&self, node: NodeIndex) -> Option<usize> {
         self.0.get(node).copied()
     }
 
-    /// Those of `nodes` whose zone has another of them.
-    fn doubled(&self, nodes: &[Place]) -> Vec<Place> {
+    /// The nodes that share a zone with another of `nodes`.
+    fn sharing_a_zone(&self, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
         let same = |left, right| self.of_node(left) == self.of_node(right);
-        let several = |node: &Place| nodes.iter().any(|other| other != node && same(*other, *node));
+        let several =
+            |node: &NodeIndex| nodes.iter().any(|other| other != node && same(*other, *node));
         nodes.iter().copied().filter(several).collect()
     }
 
-    /// Those of `order` whose zone has none of `nodes`, in the same order.
-    fn fresh<'a>(
+    /// The nodes of `order` in zones that `nodes` do not use.
+    fn in_unused_zones<'a>(
         &'a self,
-        nodes: &'a [Place],
-        order: &'a [Place],
-    ) -> impl Iterator<Item = Place> + Clone + 'a {
-        let met = |zone| nodes.iter().any(|node| self.of_node(*node) == zone);
-        order.iter().copied().filter(move |node| !met(self.of_node(*node)))
+        nodes: &'a [NodeIndex],
+        order: &'a [NodeIndex],
+    ) -> impl Iterator<Item = NodeIndex> + Clone + 'a {
+        let is_used = |zone| nodes.iter().any(|node| self.of_node(*node) == zone);
+        order.iter().copied().filter(move |node| !is_used(self.of_node(*node)))
     }
 }

@@ -5,28 +5,26 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::types::{NodeId, Token};
 
-/// A member of the cluster, as the ring sees it.
+/// A cluster member with its weight and zone.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Weighted {
     /// The member.
     pub node: NodeId,
-    /// Its share of the data against others', in thousandths: 1000 is the normal node. 0 counts
-    /// as 1.
+    /// Its relative weight in thousandths; 1000 is normal. 0 counts as 1.
     pub weight_milli: u32,
-    /// Its failure zone. A node without one fails alone, as if it were a zone of its own.
+    /// Its failure zone. A node without one is its own zone.
     pub zone: Option<String>,
 }
 
-/// A node by its place among all members in order of their ids. The order is the same as that of the
-/// ids, and what is known of a node is found at once: a target asks millions of times.
-pub(super) type Place = usize;
+/// An index into the members sorted by id. Computing a target needs millions of lookups, so they must be O(1).
+pub(super) type NodeIndex = usize;
 
-/// Consistent hashing with virtual nodes (Karger and others, 1997). The order in which a partition
-/// meets the nodes depends on few of them, so it changes little when one comes or goes.
+/// Consistent hashing with virtual nodes (Karger et al., 1997). A partition's node order changes little when a node
+/// joins or leaves.
 #[derive(Clone, Debug)]
 pub struct Ring {
-    /// For each partition, where virtual nodes lie in it and whose they are, in clockwise order.
-    arcs: Vec<Vec<(Token, Place)>>,
+    /// The virtual nodes in each partition, as token and owner, in clockwise order.
+    arcs: Vec<Vec<(Token, NodeIndex)>>,
     /// The nodes, by id.
     nodes: Vec<NodeId>,
 }
@@ -41,60 +39,58 @@ impl Ring {
         nodes.dedup();
         let mut arcs = vec![Vec::new(); usize::from(partitions)];
         for member in members {
-            let Ok(place) = nodes.binary_search(&member.node) else { continue };
+            let Ok(index) = nodes.binary_search(&member.node) else { continue };
             let count = u64::from(vnodes) * u64::from(member.weight_milli);
             let count = u32::try_from(count.saturating_add(500) / 1000).unwrap_or(u32::MAX);
             for vnode in 0..count.max(1) {
                 let token = position(member.node, vnode);
                 let nth = (u128::from(token.0) * u128::from(partitions)) >> 64;
                 if let Some(arc) = arcs.get_mut(nth as usize) {
-                    arc.push((token, place));
+                    arc.push((token, index));
                 }
             }
         }
         for arc in &mut arcs {
-            // One number compares sooner than two.
-            arc.sort_unstable_by_key(|(token, place)| (u128::from(token.0) << 64) | *place as u128);
+            // Comparing one integer is faster than comparing a pair.
+            arc.sort_unstable_by_key(|(token, index)| (u128::from(token.0) << 64) | *index as u128);
         }
         Ring { arcs, nodes }
     }
 
-    /// For each partition every node once, in the order in which they are met walking clockwise from
-    /// its start.
+    /// For each partition, the distinct nodes in clockwise order from its start.
     pub fn orders(&self) -> Vec<Vec<NodeId>> {
-        let node = |place: &Place| self.nodes.get(*place).copied();
-        self.places().iter().map(|order| order.iter().filter_map(node).collect()).collect()
+        let node = |index: &NodeIndex| self.nodes.get(*index).copied();
+        self.index_orders().iter().map(|order| order.iter().filter_map(node).collect()).collect()
     }
 
-    /// The same, as places.
-    pub(super) fn places(&self) -> Vec<Vec<Place>> {
-        // Counter-clockwise, since a partition's order is that of the next one, but for the nodes met
-        // on the way there: they come first.
-        let mut order = self.distinct(self.arcs.iter().flatten().map(|(_, place)| *place));
+    /// As [`orders`](Ring::orders), with node indexes.
+    pub(super) fn index_orders(&self) -> Vec<Vec<NodeIndex>> {
+        // Iterate counter-clockwise: a partition's order is its own arc's nodes, then the next partition's order.
+        let mut order = self.distinct(self.arcs.iter().flatten().map(|(_, index)| *index));
         let mut orders = Vec::with_capacity(self.arcs.len());
         for arc in self.arcs.iter().rev() {
-            order = self.distinct(arc.iter().map(|(_, place)| *place).chain(order));
+            order = self.distinct(arc.iter().map(|(_, index)| *index).chain(order));
             orders.push(order.clone());
         }
         orders.reverse();
         orders
     }
 
-    /// Each of `places` where it is met first.
-    fn distinct(&self, places: impl Iterator<Item = Place>) -> Vec<Place> {
+    /// Removes duplicates, keeping first occurrences.
+    fn distinct(&self, indexes: impl Iterator<Item = NodeIndex>) -> Vec<NodeIndex> {
         let mut missing = vec![true; self.nodes.len()];
-        let mut met = Vec::with_capacity(self.nodes.len());
-        for place in places {
-            if let Some(missing @ true) = missing.get_mut(place) {
+        let mut unique = Vec::with_capacity(self.nodes.len());
+        for index in indexes {
+            if let Some(missing @ true) = missing.get_mut(index) {
                 *missing = false;
-                met.push(place);
+                unique.push(index);
             }
         }
-        met
+        unique
     }
 }
 
-/// Where virtual node `vnode` of `node` is: XXH3-64 of both numbers, little-endian.
+/// A virtual node's token: XXH3-64 of both numbers, little-endian.
 fn position(node: NodeId, vnode: u32) -> Token {
     let both = (u128::from(vnode) << 64) | u128::from(node.0);
     let bytes = both.to_le_bytes();
@@ -115,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_a_virtual_node_is_fixed_for_ever() {
+    fn virtual_node_position_is_stable() {
         assert_eq!(
             position(NodeId(0x0102_0304_0506_0708), 9),
             Token::of(&[8, 7, 6, 5, 4, 3, 2, 1, 9, 0, 0, 0])
@@ -123,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_meets_every_node_once_in_clockwise_order() {
+    fn order_lists_every_node_once_clockwise() {
         let ring = Ring::new(&members(5), 8, 16);
         assert_eq!(ring.arcs.iter().flatten().count(), 40);
         let orders = ring.orders();
@@ -140,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_does_not_change_the_order_of_the_others() {
+    fn new_node_does_not_reorder_the_others() {
         let before = Ring::new(&members(6), 16, 16).orders();
         let mut after = Ring::new(&members(7), 16, 16).orders();
         for order in &mut after {
@@ -150,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn weight_gives_virtual_nodes() {
+    fn virtual_node_count_follows_weight() {
         for (weight_milli, count) in [(0, 1), (10, 1), (500, 32), (1000, 64), (2500, 160)] {
             let member = Weighted { node: NodeId(1), weight_milli, zone: None };
             let ring = Ring::new(&[member], 64, 4);

@@ -5,21 +5,20 @@ use std::collections::BTreeMap;
 use super::ring::Weighted;
 use crate::types::NodeId;
 
-/// Shares are counted in millionths of a replica, so that a share that is a whole number is one
-/// exactly and its bounds do not hang on a rounding error.
+/// Shares are in millionths of a replica, so integer shares are exact and their bounds have no rounding error.
 pub(super) const REPLICA: u64 = 1_000_000;
 
 /// The precision in which the equations are solved; the result is rounded to millionths.
-const FINE: u128 = 1_000_000_000;
-/// A level is in fine units for each million thousandths of weight.
+const PRECISION: u128 = 1_000_000_000;
+/// A water-filling level is in `PRECISION` units per this much `weight_milli`.
 const LEVEL: u128 = 1_000_000;
 
-/// A failure zone: no two replicas of a partition should be in the same.
+/// A failure zone. A partition's replicas should be in distinct zones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Zone<'a> {
-    /// One that several nodes may name.
+    /// A configured zone.
     Named(&'a str),
-    /// That of a node which names none.
+    /// The implicit zone of a node that has none configured.
     Own(NodeId),
 }
 
@@ -29,10 +28,9 @@ impl Weighted {
     }
 }
 
-/// The share of each member of `copies` replicas of each of `partitions` partitions, in millionths
-/// of a replica and at least one millionth.
+/// Each member's share of the `partitions * copies` replicas, in millionths and at least 1.
 ///
-/// A share is proportional to the weight, but nobody's is more than one replica of each partition.
+/// A share is proportional to the weight, but capped at one replica of each partition.
 /// When there are at least as many zones as copies, that holds for a zone as well; when there are
 /// at most as many, every zone gets at least one replica of each partition.
 pub(super) fn replica_shares(
@@ -45,48 +43,50 @@ pub(super) fn replica_shares(
         zones.entry(member.zone()).or_default().push(member);
     }
     let zones: Vec<Vec<&Weighted>> = zones.into_values().collect();
-    let whole = u128::from(partitions) * FINE;
+    let whole = u128::from(partitions) * PRECISION;
     let all = whole * copies as u128;
-    let least = if zones.len() <= copies { whole } else { 0 };
-    let most = if zones.len() >= copies { whole } else { all };
+    let min = if zones.len() <= copies { whole } else { 0 };
+    let max = if zones.len() >= copies { whole } else { all };
     let zone_share =
-        |zone: &[&Weighted], level| poured(zone, level, whole).clamp(least, most.max(least));
+        |zone: &[&Weighted], level| total_at(zone, level, whole).clamp(min, max.max(min));
 
     let level = solve(all, whole, |level| zones.iter().map(|zone| zone_share(zone, level)).sum());
     let mut shares = BTreeMap::new();
     for zone in &zones {
         let share = zone_share(zone, level);
         if let [member] = zone.as_slice() {
-            // Nothing to divide, as nearly everywhere when no zones are named.
+            // A single-node zone, the usual case without configured zones.
             shares.insert(member.node, rounded(share.min(whole)));
             continue;
         }
-        let level = solve(share, whole, |level| poured(zone, level, whole));
-        shares.extend(zone.iter().map(|member| (member.node, rounded(held(member, level, whole)))));
+        let level = solve(share, whole, |level| total_at(zone, level, whole));
+        shares.extend(
+            zone.iter().map(|member| (member.node, rounded(share_at(member, level, whole)))),
+        );
     }
     shares
 }
 
-/// The share of each member of the leadership of `partitions` partitions, in millionths of a
-/// partition and at least one. Zones do not matter here: only one replica of a partition leads.
+/// Each member's share of the leaderships, in millionths and at least 1. Zones do not matter, because a partition has
+/// only one leader.
 pub(super) fn leader_shares(members: &[&Weighted], partitions: u64) -> BTreeMap<NodeId, u64> {
-    let whole = u128::from(partitions) * FINE;
-    let level = solve(whole, whole, |level| poured(members, level, whole));
-    members.iter().map(|member| (member.node, rounded(held(member, level, whole)))).collect()
+    let whole = u128::from(partitions) * PRECISION;
+    let level = solve(whole, whole, |level| total_at(members, level, whole));
+    members.iter().map(|member| (member.node, rounded(share_at(member, level, whole)))).collect()
 }
 
-/// What a member holds when everyone holds `level` for its weight, up to `whole`.
-fn held(member: &Weighted, level: u128, whole: u128) -> u128 {
+/// A member's share at a water-filling level, capped at `whole`.
+fn share_at(member: &Weighted, level: u128, whole: u128) -> u128 {
     (level * u128::from(member.weight_milli.max(1)) / LEVEL).min(whole)
 }
 
-fn poured(members: &[&Weighted], level: u128, whole: u128) -> u128 {
-    members.iter().map(|member| held(member, level, whole)).sum()
+fn total_at(members: &[&Weighted], level: u128, whole: u128) -> u128 {
+    members.iter().map(|member| share_at(member, level, whole)).sum()
 }
 
-/// The highest level at which `sum`, which never falls as the level rises, is at most `total`.
+/// The highest level at which the non-decreasing `sum` is at most `total`.
 fn solve(total: u128, whole: u128, sum: impl Fn(u128) -> u128) -> u128 {
-    // At the highest level even the smallest weight holds everything it can.
+    // At the highest level even the smallest weight reaches the cap.
     let (mut low, mut high) = (0, whole * LEVEL);
     while low < high {
         let middle = low + (high - low).div_ceil(2);
@@ -99,9 +99,9 @@ fn solve(total: u128, whole: u128, sum: impl Fn(u128) -> u128) -> u128 {
     low
 }
 
-fn rounded(fine: u128) -> u64 {
-    let unit = FINE / u128::from(REPLICA);
-    u64::try_from((fine + unit / 2) / unit).unwrap_or(u64::MAX).max(1)
+fn rounded(precise: u128) -> u64 {
+    let unit = PRECISION / u128::from(REPLICA);
+    u64::try_from((precise + unit / 2) / unit).unwrap_or(u64::MAX).max(1)
 }
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_follows_the_weight_as_far_as_it_can() {
+    fn share_is_proportional_to_weight_up_to_the_cap() {
         assert_eq!(
             shares(&[N, N, N, N, (2000, "")], 60, 3),
             [30_000, 30_000, 30_000, 30_000, 60_000]

@@ -1,7 +1,7 @@
 //! Evens out a measured load, such as bytes or requests, that equal counts of partitions leave uneven.
 //!
-//! Hysteresis: only a node well above its share gives anything away, and only if that gains clearly. Every candidate lowers
-//! the higher load of its two nodes, so a sequence of them ends.
+//! Hysteresis: only a node well above its share sheds load, and only for a clear gain. Every candidate lowers the
+//! higher load of its two nodes, so a sequence of them terminates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ const GAIN_PERCENT: u64 = 5;
 const CONSIDERED: usize = 32;
 const CANDIDATES: usize = 8;
 
-/// One partition's load goes from one node to another.
+/// A move of one partition's load between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shift {
     /// The partition's index in the arguments.
@@ -29,14 +29,14 @@ pub struct Shift {
 
 /// Alternative ways to relieve the overloaded nodes, the best first. Each is one shift, or two that swap partitions.
 ///
-/// `carriers` has the nodes that carry each partition's load, and `may_take` says whether a node could. An excess below
-/// `least` is ignored.
-pub fn relief(
+/// `carriers` has the nodes that carry each partition's load, and `may_take` is whether a node is eligible to. An excess
+/// below `min_excess` is ignored.
+pub fn rebalance_candidates(
     loads: &[u64],
     carriers: &[Vec<NodeId>],
     members: &[Weighted],
     may_take: &dyn Fn(usize, NodeId) -> bool,
-    least: u64,
+    min_excess: u64,
 ) -> Vec<Vec<Shift>> {
     let mut nodes: BTreeMap<NodeId, Node> = BTreeMap::new();
     for member in members {
@@ -56,7 +56,7 @@ pub fn relief(
     let mut donors = BTreeMap::new();
     for (id, node) in &nodes {
         let level = scaled(node.load, node.weight);
-        if level > mean * OVERLOAD_PERCENT / 100 && level - mean >= least {
+        if level > mean * OVERLOAD_PERCENT / 100 && level - mean >= min_excess {
             donors.insert((level, *id), node);
         }
     }
@@ -64,12 +64,13 @@ pub fn relief(
     for (&(level, from), donor) in donors.iter().rev().take(CANDIDATES) {
         let (mut best, wanted) = (BTreeSet::new(), level - mean * GAIN_PERCENT / 100);
         for &(given, partition) in donor.partitions.iter().rev().take(CONSIDERED) {
-            for (&to, taker) in nodes.iter().filter(|(to, _)| may_take(partition, **to)) {
-                let returned = taker.partitions.iter().filter(|(_, other)| may_take(*other, from));
+            for (&to, recipient) in nodes.iter().filter(|(to, _)| may_take(partition, **to)) {
+                let returned =
+                    recipient.partitions.iter().filter(|(_, other)| may_take(*other, from));
                 for back in returned.take(CONSIDERED).map(Some).chain([None]) {
                     let moved = given.saturating_sub(back.map_or(0, |(load, _)| *load));
                     let peak = scaled(donor.load - moved, donor.weight)
-                        .max(scaled(taker.load + moved, taker.weight));
+                        .max(scaled(recipient.load + moved, recipient.weight));
                     if moved > 0 && peak <= wanted {
                         best.insert((peak, back.map(|it| it.1), partition, to));
                     }
@@ -92,7 +93,7 @@ struct Node {
     partitions: BTreeSet<(u64, usize)>,
 }
 
-/// What a load amounts to on a node of weight 1.
+/// Normalizes a load to weight 1.
 fn scaled(load: u64, weight_milli: u64) -> u64 {
     (u128::from(load) * 1000 / u128::from(weight_milli.max(1))) as u64
 }
@@ -110,13 +111,19 @@ mod tests {
         (0..).zip(weights).map(member).collect()
     }
 
-    /// Applies the best relief until there is none, and returns each node's load and the number of steps.
-    fn settle(loads: &[u64], weights: &[u32], least: u64) -> (Vec<u64>, usize) {
+    /// Applies the best candidate until there is none, and returns each node's load and the number of steps.
+    fn converge(loads: &[u64], weights: &[u32], min_excess: u64) -> (Vec<u64>, usize) {
         let per_node = loads.len() / weights.len();
         let mut on: Vec<_> =
             (0..loads.len()).map(|at| vec![NodeId((at / per_node) as u64)]).collect();
         for steps in 0..100 {
-            let found = relief(loads, &on, &members(weights), &|at, to| on[at] != [to], least);
+            let found = rebalance_candidates(
+                loads,
+                &on,
+                &members(weights),
+                &|at, to| on[at] != [to],
+                min_excess,
+            );
             let Some(shifts) = found.first() else {
                 let mut sums = vec![0; weights.len()];
                 on.iter().zip(loads).for_each(|(node, load)| sums[node[0].0 as usize] += load);
@@ -124,26 +131,26 @@ mod tests {
             };
             shifts.iter().for_each(|shift| on[shift.partition] = vec![shift.to]);
         }
-        panic!("the exchanges do not end");
+        panic!("balancing does not terminate");
     }
 
     #[test]
     fn two_hot_partitions_are_separated() {
-        let (loads, steps) = settle(&[900, 800, 10, 10], &[1000; 2], 0);
+        let (loads, steps) = converge(&[900, 800, 10, 10], &[1000; 2], 0);
         assert_eq!((loads.iter().max(), steps), (Some(&900), 1));
     }
 
     #[test]
     fn small_differences_and_a_single_hot_partition_move_nothing() {
-        assert_eq!(settle(&[60, 58, 45, 45], &[1000; 2], 0).1, 0);
-        assert_eq!(settle(&[90, 80, 1, 1], &[1000; 2], 100).1, 0);
-        assert_eq!(settle(&[9000, 10, 10, 10], &[1000; 2], 0).1, 0);
+        assert_eq!(converge(&[60, 58, 45, 45], &[1000; 2], 0).1, 0);
+        assert_eq!(converge(&[90, 80, 1, 1], &[1000; 2], 100).1, 0);
+        assert_eq!(converge(&[9000, 10, 10, 10], &[1000; 2], 0).1, 0);
     }
 
     #[test]
     fn shares_follow_the_weights() {
-        assert_eq!(settle(&[300, 300, 100, 100], &[3000, 1000], 0).1, 0);
-        let (loads, _) = settle(&[100, 100, 300, 300], &[3000, 1000], 0);
+        assert_eq!(converge(&[300, 300, 100, 100], &[3000, 1000], 0).1, 0);
+        let (loads, _) = converge(&[100, 100, 300, 300], &[3000, 1000], 0);
         assert!(loads[1] <= 240, "{loads:?}");
     }
 }

@@ -13,7 +13,7 @@ pub struct Replica {
     pub node: NodeId,
 }
 
-/// Where one partition is.
+/// The placement of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Assignment {
     /// Its replicas, on different nodes.
@@ -29,12 +29,12 @@ impl Assignment {
     }
 }
 
-/// Where every partition is, at one epoch.
+/// The placement of all partitions at one epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Table {
     /// The version: +1 for each committed change.
     pub epoch: Epoch,
-    /// The assignments by partition id. One without replicas is of a partition that has split or does not exist.
+    /// The assignments by partition id. One without replicas belongs to a partition that has split or does not exist.
     pub partitions: Vec<Assignment>,
     /// Which partitions serve. Not stored: the metadata derives it.
     #[serde(skip)]
@@ -42,7 +42,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table of `partitions` partitions that nobody holds, at epoch 0.
+    /// A table of unassigned partitions, at epoch 0.
     pub fn empty(partitions: u16) -> Table {
         let layout = Layout::new(partitions);
         Table {
@@ -52,13 +52,12 @@ impl Table {
         }
     }
 
-    /// Where `partition` is; None if there is no such partition.
+    /// The assignment of `partition`, if it exists.
     pub fn assignment(&self, partition: PartitionId) -> Option<&Assignment> {
         self.partitions.get(usize::from(partition.0))
     }
 
-    /// Where `partition` is, to be changed; None if there is no such partition. The epoch is the
-    /// caller's to raise.
+    /// The mutable assignment of `partition`, if it exists. The caller must increment the epoch.
     pub fn assignment_mut(&mut self, partition: PartitionId) -> Option<&mut Assignment> {
         self.partitions.get_mut(usize::from(partition.0))
     }

@@ -4,39 +4,37 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::ring::{Place, Ring, Weighted};
+use super::ring::{NodeIndex, Ring, Weighted};
 use super::{leaders, replicas};
 use crate::types::NodeId;
 
-/// Which nodes should hold which partition.
+/// The desired placement of all partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Target {
     /// One goal for each partition, in their order.
     pub partitions: Vec<Goal>,
 }
 
-/// Which nodes should hold one partition.
+/// The desired placement of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Goal {
     /// The nodes, by id.
     pub nodes: Vec<NodeId>,
-    /// Which of them should lead; None only if there are none.
+    /// The preferred leader; `None` only if there are no nodes.
     pub preferred: Option<NodeId>,
 }
 
-/// The target for a cluster of these members, in which as little moves as is needed.
+/// Computes the target placement, moving as few replicas as needed.
 ///
 /// - `current`: for each partition the nodes that hold it, with the moves that have begun counted
 ///   as done. Its length, up to 4096, is the number of partitions.
-/// - `preferred`: for each partition its preferred leader now, if it has one. What is missing at
-///   the end counts as none.
-/// - `members`: every member that has not been removed, whether alive or not, in any order. Of
-///   several entries for one node the first counts.
+/// - `preferred`: each partition's current preferred leader. Missing trailing entries count as `None`.
+/// - `members`: all members that have not been removed, alive or not, in any order. The first entry of a node wins.
 /// - `replication_factor`: replicas of each partition; with fewer members, one on each.
 /// - `vnodes`: virtual nodes of a member of weight 1.
 ///
-/// The target of a target is itself. The method is that of consistent hashing with bounded loads
-/// (Mirrokni, Thorup, Zadimoghaddam, 2016), changed so that it begins with what is in place.
+/// The result is a fixed point. The method is consistent hashing with bounded loads
+/// (Mirrokni, Thorup, Zadimoghaddam, 2016), adapted to start from the current placement.
 pub fn target(
     current: &[Vec<NodeId>],
     preferred: &[Option<NodeId>],
@@ -47,7 +45,7 @@ pub fn target(
     target_avoiding(current, preferred, members, replication_factor, vnodes, &|_, _| false)
 }
 
-/// As [`target`], but a node leads a partition that `avoids` it only if that avoids all its nodes.
+/// As [`target`], but skips leaders for which `avoids(partition, node)` is true, unless that excludes all replicas.
 pub fn target_avoiding(
     current: &[Vec<NodeId>],
     preferred: &[Option<NodeId>],
@@ -62,18 +60,18 @@ pub fn target_avoiding(
     }
     let members: Vec<&Weighted> = by_node.into_values().collect();
     let copies = usize::from(replication_factor).min(members.len());
-    let place = |node: &NodeId| members.binary_search_by_key(node, |member| member.node).ok();
-    let node = |place: Place| members.get(place).map(|member| member.node);
+    let index = |node: &NodeId| members.binary_search_by_key(node, |member| member.node).ok();
+    let node = |index: NodeIndex| members.get(index).map(|member| member.node);
 
     let ring: Vec<Weighted> = members.iter().copied().cloned().collect();
     let orders =
-        Ring::new(&ring, vnodes, u16::try_from(current.len()).unwrap_or(u16::MAX)).places();
-    let held = current.iter().map(|nodes| nodes.iter().filter_map(place).collect()).collect();
-    let nodes = replicas::settle(held, &members, &orders, copies);
-    let led = preferred.iter().map(|leader| leader.as_ref().and_then(place));
+        Ring::new(&ring, vnodes, u16::try_from(current.len()).unwrap_or(u16::MAX)).index_orders();
+    let held = current.iter().map(|nodes| nodes.iter().filter_map(index).collect()).collect();
+    let nodes = replicas::assign(held, &members, &orders, copies);
+    let led = preferred.iter().map(|leader| leader.as_ref().and_then(index));
     let candidates = nodes.iter().enumerate().map(|(partition, all)| {
         let mut allowed = all.clone();
-        allowed.retain(|place| node(*place).is_some_and(|node| !avoids(partition, node)));
+        allowed.retain(|index| node(*index).is_some_and(|node| !avoids(partition, node)));
         if allowed.is_empty() { all.clone() } else { allowed }
     });
     let leaders = leaders::choose(led, &Vec::from_iter(candidates), &members, &orders);

@@ -8,7 +8,7 @@ use crate::placement::share::{REPLICA, leader_shares, replica_shares};
 
 const VNODES: u32 = 64;
 
-/// Chance with a fixed seed (Steele, Lea, Flood 2014), so that every run sees the same histories.
+/// A seeded PRNG (Steele, Lea, Flood 2014), so that every run sees the same histories.
 struct SplitMix(u64);
 
 impl SplitMix {
@@ -35,11 +35,11 @@ fn member(node: u64, weight_milli: u32, zone: &str) -> Weighted {
 
 /// Members of weight 1 without zones.
 fn equal(count: u64) -> Vec<Weighted> {
-    let mut chance = SplitMix(count);
-    (0..count).map(|_| member(chance.next(), 1000, "")).collect()
+    let mut rng = SplitMix(count);
+    (0..count).map(|_| member(rng.next(), 1000, "")).collect()
 }
 
-/// A cluster that always has what its last target said.
+/// A model cluster that reaches each target instantly.
 #[derive(Clone, Debug)]
 struct Cluster {
     members: Vec<Weighted>,
@@ -49,14 +49,14 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn founded(members: Vec<Weighted>, partitions: usize, replication_factor: u8) -> Cluster {
+    fn bootstrap(members: Vec<Weighted>, partitions: usize, replication_factor: u8) -> Cluster {
         let mut cluster = Cluster {
             members,
             nodes: vec![Vec::new(); partitions],
             preferred: vec![None; partitions],
             replication_factor,
         };
-        cluster.settle();
+        cluster.converge();
         cluster
     }
 
@@ -64,8 +64,8 @@ impl Cluster {
         target(&self.nodes, &self.preferred, &self.members, self.replication_factor, VNODES)
     }
 
-    /// Goes to the target; answers how many replicas that adds.
-    fn settle(&mut self) -> usize {
+    /// Applies the target and returns the number of added replicas.
+    fn converge(&mut self) -> usize {
         let target = self.target();
         let mut moves = 0;
         for (held, goal) in self.nodes.iter_mut().zip(&target.partitions) {
@@ -78,12 +78,12 @@ impl Cluster {
 
     fn join(&mut self, member: Weighted) -> usize {
         self.members.push(member);
-        self.settle()
+        self.converge()
     }
 
     fn leave(&mut self, index: usize) -> usize {
         self.members.remove(index);
-        self.settle()
+        self.converge()
     }
 
     fn held_by(&self, node: NodeId) -> usize {
@@ -104,16 +104,16 @@ impl Cluster {
         members.map(Weighted::zone).collect::<BTreeSet<_>>().len()
     }
 
-    /// What holds for every target, whatever the members.
+    /// Checks that the placement is valid and a fixed point.
     fn check(&self) {
         self.check_placed();
         let again = self.target();
-        assert_eq!(plan(&self.nodes, &again), [], "the target of a target is itself");
+        assert_eq!(plan(&self.nodes, &again), [], "the target is a fixed point");
         let preferred: Vec<_> = again.partitions.iter().map(|goal| goal.preferred).collect();
-        assert_eq!(preferred, self.preferred, "the target of a target is itself");
+        assert_eq!(preferred, self.preferred, "the target is a fixed point");
     }
 
-    /// The same, but for its being final.
+    /// Checks replica counts, leaders and zones.
     fn check_placed(&self) {
         let copies = self.members.len().min(usize::from(self.replication_factor));
         let zone_of: BTreeMap<_, _> = self.members.iter().map(|m| (m.node, m.zone())).collect();
@@ -123,12 +123,12 @@ impl Cluster {
             assert!(nodes.is_sorted_by(|left, right| left < right), "{nodes:?}");
             assert_eq!(leader.is_some(), copies > 0);
             assert!(leader.is_none_or(|leader| nodes.contains(&leader)));
-            let met: BTreeSet<_> = nodes.iter().map(|node| zone_of[node]).collect();
-            assert_eq!(met.len(), zones.min(copies), "a zone repeats, another is free");
+            let used: BTreeSet<_> = nodes.iter().map(|node| zone_of[node]).collect();
+            assert_eq!(used.len(), zones.min(copies), "a zone repeats, another is free");
         }
     }
 
-    /// That nobody holds or leads more than 1.05 times its share, rounded up.
+    /// Checks that no node holds or leads more than 1.05 times its share, rounded up.
     fn check_loads(&self) {
         let members: Vec<&Weighted> = self.members.iter().collect();
         let copies = members.len().min(usize::from(self.replication_factor));
@@ -146,34 +146,32 @@ impl Cluster {
     }
 }
 
-/// What a random history came to: joins and leaves, with 3 to 20 members of 64 partitions. A death is a
-/// leave, since a target knows only who is a member.
+/// Statistics of random joins and leaves, with 3 to 20 members and 64 partitions. A failure counts as a leave, because
+/// the target depends only on membership.
 struct History {
-    /// The replicas moved at each change, over the least possible: the newcomer's share, or what the
-    /// leaver held.
+    /// Replicas moved per change, divided by the minimum: the new node's share, or the departing node's replicas.
     ratios: Vec<f64>,
-    /// The heaviest load met, over the node's share, and by how many replicas it was over 1.10 times
-    /// that.
+    /// The highest ratio of load to share, and the most replicas above 1.10 times the share.
     load: f64,
     excess: f64,
-    /// The most leaderships met, over the share.
+    /// The highest ratio of leaderships to share.
     leaders: f64,
 }
 
 impl History {
     const CHANGES: usize = 25;
 
-    /// The histories with these seeds, on two threads. `newcomer` makes members, `shares` says what
-    /// each member of a cluster should hold and lead, `check` looks at the cluster after each change.
+    /// Runs one history per seed, on two threads. `shares` returns each member's fair share of replicas and
+    /// leaderships. `check` runs after each change.
     fn all(
         seeds: std::ops::Range<u64>,
-        newcomer: fn(&mut SplitMix) -> Weighted,
+        new_member: fn(&mut SplitMix) -> Weighted,
         shares: fn(&Cluster) -> Vec<(f64, f64)>,
         check: fn(&Cluster),
     ) -> Vec<History> {
         let part = |odd| {
             let seeds = seeds.clone().filter(move |seed| seed % 2 == odd);
-            seeds.map(|seed| History::of(seed, newcomer, shares, check)).collect::<Vec<_>>()
+            seeds.map(|seed| History::of(seed, new_member, shares, check)).collect::<Vec<_>>()
         };
         std::thread::scope(|scope| {
             let odd = scope.spawn(|| part(1));
@@ -185,46 +183,43 @@ impl History {
 
     fn of(
         seed: u64,
-        newcomer: fn(&mut SplitMix) -> Weighted,
+        new_member: fn(&mut SplitMix) -> Weighted,
         shares: fn(&Cluster) -> Vec<(f64, f64)>,
         check: fn(&Cluster),
     ) -> History {
-        let mut chance = SplitMix(seed);
-        let members = (0..3 + chance.below(18)).map(|_| newcomer(&mut chance)).collect();
-        let mut cluster = Cluster::founded(members, 64, 3);
+        let mut rng = SplitMix(seed);
+        let members = (0..3 + rng.below(18)).map(|_| new_member(&mut rng)).collect();
+        let mut cluster = Cluster::bootstrap(members, 64, 3);
         let mut history = History { ratios: Vec::new(), load: 0.0, excess: f64::MIN, leaders: 0.0 };
-        history.see(seed, &cluster, &shares(&cluster));
+        history.record(seed, &cluster, &shares(&cluster));
         for _ in 0..History::CHANGES {
             let count = cluster.members.len();
-            let joins = count == 3 || (count < 20 && chance.below(2) == 0);
-            let (moves, least, shares) = if joins {
-                let moves = cluster.join(newcomer(&mut chance));
+            let joins = count == 3 || (count < 20 && rng.below(2) == 0);
+            let (moves, minimum, shares) = if joins {
+                let moves = cluster.join(new_member(&mut rng));
                 let shares = shares(&cluster);
                 (moves, shares[count].0, shares)
             } else {
-                let leaver = chance.below(count);
-                let held = cluster.held_by(cluster.members[leaver].node);
-                (cluster.leave(leaver), held as f64, shares(&cluster))
+                let departing = rng.below(count);
+                let held = cluster.held_by(cluster.members[departing].node);
+                (cluster.leave(departing), held as f64, shares(&cluster))
             };
-            let ratio = moves as f64 / least;
+            let ratio = moves as f64 / minimum;
             history.ratios.push(ratio);
-            history.see(seed, &cluster, &shares);
+            history.record(seed, &cluster, &shares);
             check(&cluster);
         }
         cluster.check();
         history
     }
 
-    /// Nobody holds more than 1.10 times its share plus one, or leads more than 1.05 times, rounded up.
-    fn see(&mut self, seed: u64, cluster: &Cluster, shares: &[(f64, f64)]) {
+    /// Checks that no node holds more than 1.10 times its share plus one, or leads more than 1.05 times, rounded up.
+    fn record(&mut self, seed: u64, cluster: &Cluster, shares: &[(f64, f64)]) {
         let loads = cluster.held().into_iter().zip(cluster.led());
         for ((held, led), (share, leads)) in loads.zip(shares) {
             let (excess, held, led) = (held as f64 - 1.10 * share, held as f64, led as f64);
-            assert!(excess <= 1.0, "seed {seed}: {held} replicas, {share} are its share");
-            assert!(
-                led <= (1.05 * leads).ceil(),
-                "seed {seed}: leads {led}, {leads} are its share"
-            );
+            assert!(excess <= 1.0, "seed {seed}: {held} replicas, share {share}");
+            assert!(led <= (1.05 * leads).ceil(), "seed {seed}: leads {led}, share {leads}");
             self.load = self.load.max(held / share);
             self.excess = self.excess.max(excess);
             self.leaders = self.leaders.max(led / leads);
@@ -232,28 +227,28 @@ impl History {
     }
 }
 
-/// How much moved in all these histories: on average, at the 99th percentile, and at worst.
+/// The mean, 99th percentile and maximum of the move ratios.
 fn moved(what: &str, histories: &[History]) -> (f64, f64, f64) {
     let mut ratios: Vec<f64> =
         histories.iter().flat_map(|history| history.ratios.iter().copied()).collect();
     ratios.sort_by(f64::total_cmp);
     let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
     let (high, worst) = (ratios[(ratios.len() - 1) * 99 / 100], ratios[ratios.len() - 1]);
-    let most = |figure: fn(&History) -> f64| histories.iter().map(figure).fold(f64::MIN, f64::max);
+    let max = |figure: fn(&History) -> f64| histories.iter().map(figure).fold(f64::MIN, f64::max);
     println!(
         "{what}: {} changes, moves/least mean {mean:.3} p99 {high:.3} worst {worst:.3}; load/share \
          worst {:.3}, over 1.10 x share by {:.2} replicas; leaders/share worst {:.3}",
         ratios.len(),
-        most(|history| history.load),
-        most(|history| history.excess),
-        most(|history| history.leaders),
+        max(|history| history.load),
+        max(|history| history.excess),
+        max(|history| history.leaders),
     );
     (mean, high, worst)
 }
 
-/// `HISTORIES=2400` looks at 60,000 changes, in a few minutes.
+/// `HISTORIES=2400` covers 60,000 changes, in a few minutes.
 #[test]
-fn little_moves_and_no_node_is_overloaded() {
+fn few_replicas_move_and_no_node_is_overloaded() {
     let shares = |cluster: &Cluster| {
         let count = cluster.members.len();
         vec![(64.0 * 3.0 / count as f64, 64.0 / count as f64); count]
@@ -265,7 +260,7 @@ fn little_moves_and_no_node_is_overloaded() {
     };
     let histories = std::env::var("HISTORIES").map_or(400, |text| text.parse().unwrap());
     let histories =
-        History::all(0..histories, |chance| member(chance.next(), 1000, ""), shares, distinct);
+        History::all(0..histories, |rng| member(rng.next(), 1000, ""), shares, distinct);
     let (mean, high, worst) = moved("equal nodes", &histories);
     assert!(mean <= 1.05, "mean {mean}");
     assert!(high <= 1.25, "99th percentile {high}");
@@ -284,15 +279,15 @@ fn weighted_shares(cluster: &Cluster) -> Vec<(f64, f64)> {
 }
 
 /// 0.25 to 4, as often below 1 as above.
-fn any_weight(chance: &mut SplitMix) -> u32 {
-    let exponent = chance.below(4001) as f64 / 1000.0 - 2.0;
+fn any_weight(rng: &mut SplitMix) -> u32 {
+    let exponent = rng.below(4001) as f64 / 1000.0 - 2.0;
     (1000.0 * exponent.exp2()).round() as u32
 }
 
 #[test]
 fn nodes_of_any_weight_get_their_share() {
-    let newcomer = |chance: &mut SplitMix| member(chance.next(), any_weight(chance), "");
-    let histories = History::all(0..150, newcomer, weighted_shares, Cluster::check_placed);
+    let new_member = |rng: &mut SplitMix| member(rng.next(), any_weight(rng), "");
+    let histories = History::all(0..150, new_member, weighted_shares, Cluster::check_placed);
     let (mean, _, worst) = moved("weights", &histories);
     // Small nodes hold a few replicas only, and one more or less is a large part of that.
     assert!(mean <= 1.05, "mean {mean}");
@@ -300,53 +295,53 @@ fn nodes_of_any_weight_get_their_share() {
 }
 
 #[test]
-fn zones_never_share_a_partition_while_another_is_left() {
-    let newcomer = |chance: &mut SplitMix| {
-        let zone = ["", "a", "b", "c", "d", "e"][chance.below(6)];
-        member(chance.next(), any_weight(chance), zone)
+fn replicas_share_a_zone_only_if_none_is_unused() {
+    let new_member = |rng: &mut SplitMix| {
+        let zone = ["", "a", "b", "c", "d", "e"][rng.below(6)];
+        member(rng.next(), any_weight(rng), zone)
     };
-    let histories = History::all(0..150, newcomer, weighted_shares, Cluster::check_placed);
+    let histories = History::all(0..150, new_member, weighted_shares, Cluster::check_placed);
     let (mean, ..) = moved("weights and zones", &histories);
     assert!(mean <= 1.05, "mean {mean}");
 }
 
 #[test]
-fn one_node_of_ten_times_the_weight_is_no_trouble() {
+fn bounds_hold_with_one_node_of_tenfold_weight() {
     let three = || vec![member(1, 1000, ""), member(2, 1000, ""), member(3, 10_000, "")];
     for replication_factor in [1, 2, 3] {
-        let mut cluster = Cluster::founded(three(), 64, replication_factor);
+        let mut cluster = Cluster::bootstrap(three(), 64, replication_factor);
         cluster.check();
         cluster.check_loads();
-        let mut chance = SplitMix(replication_factor.into());
+        let mut rng = SplitMix(replication_factor.into());
         for _ in 0..60 {
             let count = cluster.members.len();
-            if count == 3 || (count < 9 && chance.below(2) == 0) {
-                // The strong one comes back, if it has gone; so there is one most of the time.
+            if count == 3 || (count < 9 && rng.below(2) == 0) {
+                // Re-add the heavy node if it has left, so that it is usually present.
                 let strong = cluster.members.iter().any(|member| member.weight_milli > 1000);
                 let weight = if strong { 1000 } else { 10_000 };
-                cluster.join(member(chance.next(), weight, ""));
+                cluster.join(member(rng.next(), weight, ""));
             } else {
-                cluster.leave(chance.below(count));
+                cluster.leave(rng.below(count));
             }
             cluster.check();
             cluster.check_loads();
         }
     }
-    // With three replicas on three nodes, weight has no say.
-    assert_eq!(Cluster::founded(three(), 64, 3).held(), [64; 3]);
+    // With three replicas on three nodes, weight has no effect.
+    assert_eq!(Cluster::bootstrap(three(), 64, 3).held(), [64; 3]);
 }
 
 #[test]
-fn few_partitions_are_led_as_evenly_as_can_be() {
+fn leaders_of_few_partitions_are_spread_evenly() {
     for partitions in [8, 16] {
-        let mut cluster = Cluster::founded(equal(3), partitions, 3);
-        let mut chance = SplitMix(partitions as u64);
+        let mut cluster = Cluster::bootstrap(equal(3), partitions, 3);
+        let mut rng = SplitMix(partitions as u64);
         for _ in 0..200 {
             let count = cluster.members.len();
-            if count == 3 || (count < 8 && chance.below(2) == 0) {
-                cluster.join(member(chance.next(), 1000, ""));
+            if count == 3 || (count < 8 && rng.below(2) == 0) {
+                cluster.join(member(rng.next(), 1000, ""));
             } else {
-                cluster.leave(chance.below(count));
+                cluster.leave(rng.below(count));
             }
             let (led, count) = (cluster.led(), cluster.members.len());
             let even = partitions / count..=partitions.div_ceil(count);
@@ -358,14 +353,14 @@ fn few_partitions_are_led_as_evenly_as_can_be() {
 #[test]
 fn an_empty_cluster_holds_nothing() {
     assert_eq!(target(&[], &[], &equal(3), 3, VNODES), Target::default());
-    let cluster = Cluster::founded(Vec::new(), 4, 3);
+    let cluster = Cluster::bootstrap(Vec::new(), 4, 3);
     assert_eq!(cluster.nodes, vec![Vec::new(); 4]);
     cluster.check();
 }
 
 #[test]
-fn there_are_as_many_replicas_as_nodes_until_there_are_enough() {
-    let mut cluster = Cluster::founded(equal(1), 64, 3);
+fn replica_count_grows_up_to_the_replication_factor() {
+    let mut cluster = Cluster::bootstrap(equal(1), 64, 3);
     assert_eq!(cluster.held(), [64]);
     for (node, moves) in [(2, 64), (3, 64)] {
         assert_eq!(cluster.join(member(node, 1000, "")), moves);
@@ -373,18 +368,18 @@ fn there_are_as_many_replicas_as_nodes_until_there_are_enough() {
         assert!(cluster.held().iter().all(|held| *held == 64));
     }
     assert_eq!(cluster.join(member(4, 1000, "")), 45, "0.95 x 48");
-    assert_eq!(cluster.leave(3), 45, "what the leaver held");
+    assert_eq!(cluster.leave(3), 45, "the departed node's replicas");
     assert_eq!(cluster.leave(0), 0, "two nodes hold everything already");
     cluster.check();
     assert_eq!(cluster.held(), [64, 64]);
 }
 
 #[test]
-fn the_heaviest_gives_up_what_is_too_much() {
-    let mut cluster = Cluster::founded(equal(6), 64, 5);
+fn excess_replicas_are_removed_from_the_most_loaded_nodes() {
+    let mut cluster = Cluster::bootstrap(equal(6), 64, 5);
     let before = cluster.nodes.clone();
     cluster.replication_factor = 3;
-    assert_eq!(cluster.settle(), 0);
+    assert_eq!(cluster.converge(), 0);
     cluster.check();
     for (now, before) in cluster.nodes.iter().zip(&before) {
         assert!(now.iter().all(|node| before.contains(node)));
@@ -394,10 +389,10 @@ fn the_heaviest_gives_up_what_is_too_much() {
 }
 
 #[test]
-fn a_founding_follows_the_ring_while_there_is_room() {
+fn initial_placement_follows_the_ring_within_capacity() {
     let members = equal(8);
     let mut first = Ring::new(&members, VNODES, 64).orders().swap_remove(0);
-    let cluster = Cluster::founded(members, 64, 3);
+    let cluster = Cluster::bootstrap(members, 64, 3);
     assert!(cluster.preferred[0] == first.first().copied());
     first.truncate(3);
     first.sort_unstable();
@@ -406,13 +401,13 @@ fn a_founding_follows_the_ring_while_there_is_room() {
 
 #[test]
 fn the_order_and_repetition_of_members_do_not_matter() {
-    let mut cluster = Cluster::founded(equal(9), 64, 3);
+    let mut cluster = Cluster::bootstrap(equal(9), 64, 3);
     cluster.members.remove(4);
     cluster.members.push(member(7, 1500, "a"));
     let expected = cluster.target();
-    let mut chance = SplitMix(7);
+    let mut rng = SplitMix(7);
     for _ in 0..20 {
-        let (left, right) = (chance.below(9), chance.below(9));
+        let (left, right) = (rng.below(9), rng.below(9));
         cluster.members.swap(left, right);
         for nodes in &mut cluster.nodes {
             nodes.rotate_left(1);
@@ -428,8 +423,8 @@ fn the_order_and_repetition_of_members_do_not_matter() {
 fn a_node_of_twice_the_weight_gets_twice_as_much() {
     let mut members = equal(9);
     members.push(member(7, 2000, ""));
-    let at_once = Cluster::founded(members, 64, 3);
-    let mut later = Cluster::founded(equal(9), 64, 3);
+    let at_once = Cluster::bootstrap(members, 64, 3);
+    let mut later = Cluster::bootstrap(equal(9), 64, 3);
     later.join(member(7, 2000, ""));
     for cluster in [at_once, later] {
         cluster.check();
@@ -443,9 +438,9 @@ fn a_node_of_twice_the_weight_gets_twice_as_much() {
 }
 
 #[test]
-fn a_node_too_strong_for_the_others_gets_every_partition_once() {
+fn heavy_node_is_capped_at_one_replica_per_partition() {
     let members = vec![member(1, 1000, ""), member(2, 1000, ""), member(3, 1000, "")];
-    let mut cluster = Cluster::founded(members, 64, 2);
+    let mut cluster = Cluster::bootstrap(members, 64, 2);
     cluster.join(member(4, 100_000, ""));
     cluster.check();
     let held = cluster.held();
@@ -457,7 +452,7 @@ fn a_node_too_strong_for_the_others_gets_every_partition_once() {
 fn every_partition_spans_three_zones() {
     let zones = ["a", "b", "c", "a", "b", "c", "a", "a"];
     let members = (1..).zip(zones).map(|(node, zone)| member(node, 1000, zone));
-    let mut cluster = Cluster::founded(members.collect(), 64, 3);
+    let mut cluster = Cluster::bootstrap(members.collect(), 64, 3);
     cluster.check();
     for nodes in &cluster.nodes {
         assert_eq!(cluster.zones(nodes), 3);
@@ -474,14 +469,14 @@ fn every_partition_spans_three_zones() {
     for nodes in &cluster.nodes {
         assert_eq!((nodes.len(), cluster.zones(nodes)), (3, 2));
     }
-    // When it comes back as one node, that one gets a copy of everything, and no more moves.
+    // When it comes back as one node, that one gets a copy of everything, and nothing else moves.
     assert_eq!(cluster.join(member(9, 1000, "c")), 64);
     cluster.check();
 }
 
 #[test]
 fn a_preferred_leader_stays_while_it_can() {
-    let mut cluster = Cluster::founded(equal(6), 64, 3);
+    let mut cluster = Cluster::bootstrap(equal(6), 64, 3);
     let before = cluster.preferred.clone();
     cluster.leave(0);
     let gone = before
@@ -495,11 +490,11 @@ fn a_preferred_leader_stays_while_it_can() {
 }
 
 #[test]
-fn leadership_is_shared_again_when_one_has_it_all() {
-    let mut cluster = Cluster::founded(equal(3), 64, 3);
+fn leaders_are_rebalanced_when_one_node_leads_all() {
+    let mut cluster = Cluster::bootstrap(equal(3), 64, 3);
     let first = cluster.members[0].node;
     cluster.preferred = vec![Some(first); 64];
-    assert_eq!(cluster.settle(), 0);
+    assert_eq!(cluster.converge(), 0);
     cluster.check();
     assert!(cluster.led().iter().all(|led| (20..=23).contains(led)), "{:?}", cluster.led());
 }
@@ -525,13 +520,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn whatever_the_members_a_target_is_sound_and_final(
+    fn target_is_valid_and_stable_for_any_members(
         members in prop::collection::vec(any_member(), 0..12),
         changes in prop::collection::vec(any_change(), 1..8),
         bits in 0..7u32,
         replication_factor in 1..6u8,
     ) {
-        let mut cluster = Cluster::founded(members, 1 << bits, replication_factor);
+        let mut cluster = Cluster::bootstrap(members, 1 << bits, replication_factor);
         cluster.check();
         for change in changes {
             match change {
@@ -545,18 +540,18 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_in_place_a_target_is_sound_and_final(
+    fn target_is_valid_and_stable_for_any_current_placement(
         members in prop::collection::vec(any_member(), 1..10),
         held in prop::collection::vec(prop::collection::vec(0..12usize, 0..6), 32),
         replication_factor in 1..6u8,
     ) {
-        // Some of what is held is on strangers, and some twice.
+        // Includes non-members and duplicates.
         let node = |index: &usize| members.get(*index).map_or(NodeId(3), |member| member.node);
         let nodes: Vec<Vec<NodeId>> =
             held.iter().map(|held| held.iter().map(node).collect()).collect();
         let preferred = nodes.iter().map(|nodes| nodes.last().copied()).collect();
         let mut cluster = Cluster { members: members.clone(), nodes, preferred, replication_factor };
-        cluster.settle();
+        cluster.converge();
         cluster.check();
     }
 }

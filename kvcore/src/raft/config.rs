@@ -6,13 +6,13 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy};
 
 use crate::types::config::Timers;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 use crate::wal::Tag;
 
 /// The settings of one group.
 ///
 /// # Errors
-/// `InvalidArgument` if the timers make no sense together.
+/// `InvalidArgument` if the timers are inconsistent.
 pub(super) fn config(tag: Tag, timers: &Timers) -> Result<Arc<Config>> {
     let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
@@ -22,7 +22,7 @@ pub(super) fn config(tag: Tag, timers: &Timers) -> Result<Arc<Config>> {
         election_timeout_max: milliseconds(timers.election_max),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 1024,
-        // Logs are trimmed to a budget of bytes, by `Group::trim`.
+        // `Group::compact_log` compacts logs by size.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
@@ -30,13 +30,12 @@ pub(super) fn config(tag: Tag, timers: &Timers) -> Result<Arc<Config>> {
         // Its six ring buffers are allocated even though statistics are disabled.
         log_stage_capacity: Some(1),
         enable_pre_vote: Some(true),
-        // A leader that restarts would otherwise go on leading on state that went back to what the
-        // engine had flushed, and serve reads from it.
+        // Otherwise a restarted leader would keep leading, and serve reads from state that was rolled back
+        // to the last engine flush.
         enable_leader_restore: Some(false),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|error| {
-        Error::new(Kind::InvalidArgument, "invalid heartbeat interval or election timeouts")
-            .because(error)
+        Error::invalid_argument("invalid heartbeat interval or election timeouts").because(error)
     })
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::types::{Bug, Error, Kind, Result, planted};
+use crate::types::{Bug, Error, Kind, Result, injected};
 
 /// The peer's next step may wait for a sync in flight and then for its own; one more is the margin.
 const SYNCS: u32 = 3;
@@ -34,12 +34,12 @@ struct State {
 impl ElectionBackoff {
     /// Awaits the sync of a vote, and starts the backoff.
     pub(super) async fn sync<T>(&self, sync: impl Future<Output = T>) -> T {
-        let begun = Instant::now();
+        let started = Instant::now();
         self.0.lock().syncing = true;
         let synced = sync.await;
         let mut state = self.0.lock();
         state.syncing = false;
-        state.until = Some(Instant::now() + (SYNCS * begun.elapsed()).min(MAX_WAIT));
+        state.until = Some(Instant::now() + (SYNCS * started.elapsed()).min(MAX_WAIT));
         synced
     }
 
@@ -55,14 +55,14 @@ impl ElectionBackoff {
     pub(super) fn check(&self) -> Result<()> {
         let state = self.0.lock();
         let waits = state.syncing || state.until.is_some_and(|until| Instant::now() < until);
-        if waits && !planted(Bug::NoElectionBackoff) {
+        if waits && !injected(Bug::NoElectionBackoff) {
             return Err(Error::new(Kind::Unavailable, "an election is in progress"));
         }
         Ok(())
     }
 
     /// Records how long a voter took to grant its vote, which includes its sync.
-    pub(super) fn note_granted(&self, latency: Duration) {
+    pub(super) fn record_granted(&self, latency: Duration) {
         self.0.lock().vote_latency = latency;
     }
 
@@ -91,11 +91,11 @@ mod tests {
         let backoff = ElectionBackoff::default();
         for (took, waits) in [(900, 2700), (60_000, 10_000), (2, 6), (0, 0)] {
             sync(&backoff, took * MS).await;
-            let begun = Instant::now();
+            let started = Instant::now();
             while backoff.check().is_err() {
                 tokio::time::advance(MS).await;
             }
-            assert_eq!(begun.elapsed(), waits * MS);
+            assert_eq!(started.elapsed(), waits * MS);
         }
     }
 

@@ -4,17 +4,17 @@ use bytes::Bytes;
 
 use super::membership;
 use super::replication::inbox::{append_from_wire, snapshot_meta};
-use super::snapshot::marker::Mark;
+use super::snapshot::marker::InstallMarker;
 use super::storage::applied::Applied;
 use super::storage::log_store::{decode_position, decode_vote, encode_position, encode_vote};
 use super::types::{missing, vote_from_wire};
 use crate::rpc::message::request;
 use crate::types::Result;
 
-/// Reads a record, and writes it anew.
+/// Decodes and re-encodes a record.
 pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
-/// All records of this floor that lie on disk.
+/// All on-disk record types of this layer.
 pub const RECORDS: [Rewrite; 5] = [
     |bytes| membership::encode(&membership::decode(bytes)?),
     |bytes| Ok(encode_vote(&decode_vote(bytes)?)),
@@ -24,16 +24,16 @@ pub const RECORDS: [Rewrite; 5] = [
         applied.meta()?;
         applied.encode()
     },
-    // Its checksum is always right here: a fuzzer would not find it.
+    // Appends a valid checksum, which a fuzzer would not find.
     |bytes| {
         let checksum = crc32c::crc32c(bytes).to_le_bytes();
-        let mut mark = Mark::decode(&[bytes, &checksum].concat())?.encode()?;
-        mark.truncate(mark.len().saturating_sub(checksum.len()));
-        Ok(Bytes::from(mark))
+        let mut marker = InstallMarker::decode(&[bytes, &checksum].concat())?.encode()?;
+        marker.truncate(marker.len().saturating_sub(checksum.len()));
+        Ok(Bytes::from(marker))
     },
 ];
 
-/// Reads a message between replicas as far as is done before a group gets it.
+/// Decodes a Raft RPC without delivering it to a group.
 ///
 /// # Errors
 /// `InvalidArgument`, `Corruption`.
@@ -41,7 +41,7 @@ pub fn read(request: request::Body) -> Result<()> {
     match request {
         request::Body::Append(append) => append_from_wire(append).map(drop),
         request::Body::AskVote(ask) => vote_from_wire(ask.vote.as_ref()).map(drop),
-        request::Body::HandOver(hand_over) => vote_from_wire(hand_over.from.as_ref()).map(drop),
+        request::Body::HandOver(transfer) => vote_from_wire(transfer.from.as_ref()).map(drop),
         request::Body::SnapshotInstall(install) => {
             vote_from_wire(install.vote.as_ref())?;
             snapshot_meta(&install).map(drop)

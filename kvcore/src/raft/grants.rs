@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::rpc::{Peer, message};
-use crate::types::{Bug, GroupId, planted};
+use crate::types::{Bug, GroupId, injected};
 
 /// A follower that is this far behind the fastest one gets no lease.
 const MAX_LAG: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ struct State {
 #[derive(Default)]
 struct Follower {
     matched: u64,
-    /// When its lease has surely ended, and how to revoke it before.
+    /// When its lease has expired on every clock, and the peer to call for an earlier revocation.
     grant: Option<(Instant, Peer)>,
     /// The number of its grants.
     renewals: u64,
@@ -72,7 +72,7 @@ impl State {
     /// Releases the acknowledgements up to an index, or returns when the leases that prevent it end.
     fn release(&mut self, index: u64) -> Result<(), Instant> {
         if index > self.released {
-            if self.waits.is_some() && !planted(Bug::IgnoredHolder) {
+            if self.waits.is_some() && !injected(Bug::IgnoredHolder) {
                 let behind = self.followers.values().filter(|it| it.matched < index);
                 behind.filter_map(Follower::holds_until).max().map_or(Ok(()), Err)?;
             }
@@ -83,7 +83,7 @@ impl State {
 }
 
 impl Grants {
-    /// Records a follower's acknowledgement. openraft may have it when the result completes.
+    /// Records a follower's acknowledgement. Await the result before passing it on to openraft.
     pub(super) fn acknowledged(
         &self,
         term: u64,
@@ -102,7 +102,7 @@ impl Grants {
     }
 
     async fn await_holders(&self, term: u64, index: u64) {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let changed = self.0.changed.notified();
             let deadline = {
@@ -111,11 +111,11 @@ impl Grants {
                     return;
                 }
                 let Err(until) = state.release(index) else {
-                    let waited = begun.elapsed().as_secs_f64();
+                    let waited = started.elapsed().as_secs_f64();
                     return state.waits.iter().for_each(|waits| waits.observe(waited));
                 };
-                if begun.elapsed() < MAX_LAG {
-                    until.min(begun + MAX_LAG)
+                if started.elapsed() < MAX_LAG {
+                    until.min(started + MAX_LAG)
                 } else {
                     for slow in state.followers.values_mut().filter(|it| it.matched < index) {
                         slow.refused_until = Some(Instant::now() + BACKOFF);
@@ -127,7 +127,7 @@ impl Grants {
         }
     }
 
-    /// Whether a follower may get a lease. It waits briefly for the follower to sync all that any other has.
+    /// Whether a follower may get a lease. Waits briefly for it to catch up with the fastest follower.
     pub(super) async fn admits(&self, term: u64, replica: u64, waits: &Histogram) -> bool {
         let highest = {
             let mut state = self.0.state.lock();
@@ -165,7 +165,7 @@ impl Grants {
 
     /// Ends all leases granted so far. The caller must have prevented new ones.
     pub(super) async fn revoke_all(&self, group: GroupId) {
-        if !planted(Bug::UnrevokedReadLease) {
+        if !injected(Bug::UnrevokedReadLease) {
             let followers = Vec::from_iter(self.0.state.lock().followers.keys().copied());
             join_all(followers.into_iter().map(|replica| self.revoke(group, replica))).await;
         }

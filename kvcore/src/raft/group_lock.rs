@@ -8,70 +8,64 @@ use tokio::sync::watch;
 
 use crate::types::{Error, GroupId, Kind, Result};
 
-/// The groups of a node that somebody has hold of. Cheap to clone.
+/// The locked groups of a node. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Holds(Arc<Mutex<HashSet<GroupId>>>);
+pub(super) struct GroupLocks(Arc<Mutex<HashSet<GroupId>>>);
 
-/// The right to a group's log and state on this node: from when a replica opens them until nothing of that replica
-/// is at work on them any more, be it an installation that nobody waits for. Cheap to clone; ends with the
-/// last clone.
+/// Exclusive access to a group's log and state on this node, released with the last clone. Every task of the
+/// replica holds one, including a detached snapshot install.
 #[derive(Clone)]
-pub struct Hold(Arc<Held>);
+pub struct GroupLock(Arc<Guard>);
 
-struct Held {
-    holds: Holds,
+struct Guard {
+    locks: GroupLocks,
     group: GroupId,
     alive: watch::Sender<()>,
 }
 
-impl Holds {
-    /// Takes hold of a group.
-    ///
-    /// # Errors
-    /// `Unavailable` if somebody has hold of it.
-    pub(super) fn take(&self, group: GroupId) -> Result<Hold> {
+impl GroupLocks {
+    /// Locks a group, or fails with `Unavailable` if it is locked.
+    pub(super) fn try_lock(&self, group: GroupId) -> Result<GroupLock> {
         if !self.0.lock().insert(group) {
-            return Err(at_work(group));
+            return Err(locked_error(group));
         }
         let (alive, _) = watch::channel(());
-        Ok(Hold(Arc::new(Held { holds: self.clone(), group, alive })))
+        Ok(GroupLock(Arc::new(Guard { locks: self.clone(), group, alive })))
     }
 
-    /// # Errors
-    /// `Unavailable` if somebody has hold of any group.
-    pub(super) fn check_none(&self) -> Result<()> {
-        self.0.lock().iter().next().map_or(Ok(()), |group| Err(at_work(*group)))
+    /// Fails with `Unavailable` if any group is locked.
+    pub(super) fn check_unlocked(&self) -> Result<()> {
+        self.0.lock().iter().next().map_or(Ok(()), |group| Err(locked_error(*group)))
     }
 }
 
-fn at_work(group: GroupId) -> Error {
+fn locked_error(group: GroupId) -> Error {
     Error::new(Kind::Unavailable, "a replica on this node still holds the group lock")
         .with("group", group)
 }
 
-impl Hold {
-    /// Tells when the last clone is gone.
-    pub(super) fn ended(&self) -> Ended {
-        Ended(self.0.alive.subscribe())
+impl GroupLock {
+    pub(super) fn released(&self) -> LockReleased {
+        LockReleased(self.0.alive.subscribe())
     }
 }
 
-impl Drop for Held {
+impl Drop for Guard {
     fn drop(&mut self) {
-        self.holds.0.lock().remove(&self.group);
+        self.locks.0.lock().remove(&self.group);
     }
 }
 
-/// Tells when a hold has ended. Cheap to clone.
+/// Signals the release of a [`GroupLock`]. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Ended(watch::Receiver<()>);
+pub(super) struct LockReleased(watch::Receiver<()>);
 
-impl Ended {
+impl LockReleased {
     pub(super) async fn wait(&mut self) {
         while self.0.changed().await.is_ok() {}
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_released(&self) -> bool {
         self.0.has_changed().is_err()
     }
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::snapshot::staging::{Staged, Staging};
-use super::snapshot::{Chunks, travelling};
+use super::snapshot::{Chunks, snapshot_ranges};
 use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::rpc::message::SnapshotChunk;
 use crate::types::{Error, GroupId, Result};
 use crate::wal::{Position, Tag};
 
-/// Appends each payload to a list in the engine, and answers with its place. An entry that is applied
-/// twice would stand in the list twice.
+/// Appends each payload to a list in the engine and returns the new length. Applying an entry twice
+/// would show as a duplicate.
 pub(super) struct Journal {
     group: GroupId,
     engine: Arc<dyn Engine>,
@@ -69,7 +69,7 @@ pub(super) fn chunks(
 ) -> Vec<SnapshotChunk> {
     let outgoing = staging.send(GroupId::Metadata).unwrap();
     let mut all = Vec::new();
-    for (number, run) in engine.export(view, travelling(group), &outgoing.dir()).enumerate() {
+    for (number, run) in engine.export(view, snapshot_ranges(group), &outgoing.dir()).enumerate() {
         let run = run.unwrap();
         let family = run.family;
         let mut chunks = Chunks::of(run).unwrap();
@@ -88,8 +88,8 @@ pub(super) fn chunks(
     all
 }
 
-/// Sends a snapshot from one engine's side to the other's.
-pub(super) async fn ship(
+/// Transfers a snapshot between two staging areas.
+pub(super) async fn transfer_snapshot(
     tag: Tag,
     view: Arc<dyn View>,
     from: (&dyn Engine, &Staging),
@@ -98,7 +98,7 @@ pub(super) async fn ship(
     let chunks = chunks(tag.group, view, from.0, from.1);
     let (transfer, count) = (chunks.first().map_or(0, |chunk| chunk.transfer), chunks.len());
     for chunk in chunks {
-        to.take(tag, chunk).await.unwrap();
+        to.receive(tag, chunk).await.unwrap();
     }
     to.complete(tag, transfer, count as u32).await.unwrap()
 }

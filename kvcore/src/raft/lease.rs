@@ -23,7 +23,7 @@
 //!   acknowledgement: no other replica can be elected without it.
 //! - *Every write that a client may have seen is applied locally.* Anything acknowledged or read in
 //!   earlier terms precedes this term's first entry, which is applied. This leader applies writes
-//!   before acknowledging them. A follower serves only entries that it was told are committed, and
+//!   before acknowledging them. A follower serves only entries that it knows to be committed, and
 //!   the leader reads only after applying up to the highest commit index it has sent.
 //!
 //! Followers with a shorter election timeout than the leader's are bound by
@@ -40,244 +40,251 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use super::types::Consensus;
-use super::vote_hold::{MAX_GRANT, MAX_HOLD, PART};
+use super::vote_hold::{LEASE_RATIO, MAX_GRANT, MAX_HOLD};
 use crate::types::config::Timers;
-use crate::types::{Bug, planted};
+use crate::types::{Bug, injected};
 use crate::wal::Position;
 
-/// The lease of one replica, should it lead. Cheap to clone; clones share what is noted.
+/// The leader lease of one replica. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct Lease {
-    lasts: Duration,
-    /// The part of `lasts` that reads may rely on, whatever timers the followers have.
+    duration: Duration,
+    /// The part of `duration` that reads may rely on, whatever timers the followers have.
     for_reads: Duration,
-    noted: Arc<RwLock<Noted>>,
+    state: Arc<RwLock<LeaseState>>,
 }
 
 #[derive(Default)]
-struct Noted {
+struct LeaseState {
     applied: Option<Position>,
-    said: Said,
-    /// When each of the others was sent what it has acknowledged of that.
-    heard: Vec<(u64, Instant)>,
+    sent: Sent,
+    /// For each peer, the send time of the latest request that it acknowledged in `sent.term`.
+    acks: Vec<(u64, Instant)>,
 }
 
-/// What this replica has said as the leader of a term.
+/// A summary of the messages sent as leader of `term`.
 #[derive(Clone, Copy, Default)]
-struct Said {
+struct Sent {
     term: u64,
-    /// Up to where the log is committed.
+    /// The highest commit index.
     committed: u64,
-    /// Where in the log the newest members stand.
-    members: u64,
-    /// That another one is to lead.
-    farewell: bool,
+    /// The log index of the latest membership.
+    membership_index: u64,
+    /// Whether a leadership transfer was requested.
+    transferring: bool,
 }
 
-/// What openraft has published of a leader.
+/// A leader's state according to openraft's metrics.
 #[derive(Clone, Copy)]
 struct Published<'a> {
     replica: u64,
     term: u64,
-    /// Where in the log the newest members stand.
-    members: u64,
-    /// Of each of these sets a majority decides.
+    /// The log index of the latest membership.
+    membership_index: u64,
+    /// A quorum needs a majority of each set.
     voters: &'a [BTreeSet<u64>],
 }
 
 impl Published<'_> {
-    /// Nothing if the replica does not lead.
-    fn of(metrics: &RaftMetrics<Consensus>) -> Option<Published<'_>> {
+    /// `None` unless the replica is the leader.
+    fn from_metrics(metrics: &RaftMetrics<Consensus>) -> Option<Published<'_>> {
         let leads = metrics.running_state.is_ok() && metrics.state.is_leader();
-        let members = &metrics.membership_config;
+        let membership = &metrics.membership_config;
         leads.then(|| Published {
             replica: metrics.id,
             term: metrics.current_term,
-            members: members.log_id().as_ref().map_or(0, |id| id.index),
-            voters: members.membership().get_joint_config(),
+            membership_index: membership.log_id().as_ref().map_or(0, |id| id.index),
+            voters: membership.membership().get_joint_config(),
         })
     }
 
     /// Whether there is no other voter.
-    fn is_alone(&self) -> bool {
+    fn is_sole_voter(&self) -> bool {
         self.voters.iter().flatten().all(|voter| *voter == self.replica)
     }
 }
 
-/// A lease that holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Held {
+pub(super) struct ValidLease {
     /// The term of the leader.
     pub(super) term: u64,
-    /// Up to there the log must be applied before it reads.
+    /// A read must wait until this index is applied.
     pub(super) index: u64,
 }
 
 impl Lease {
-    /// The lease of a replica with these timers.
-    pub(super) fn of(timers: &Timers) -> Lease {
-        let lasts = timers.election_max.mul_f64(PART).min(timers.election_min);
-        Lease { lasts, for_reads: lasts.min(MAX_HOLD.mul_f64(PART)), noted: Arc::default() }
+    pub(super) fn new(timers: &Timers) -> Lease {
+        let duration = timers.election_max.mul_f64(LEASE_RATIO).min(timers.election_min);
+        Lease {
+            duration,
+            for_reads: duration.min(MAX_HOLD.mul_f64(LEASE_RATIO)),
+            state: Arc::default(),
+        }
     }
 
-    /// How long it lasts from when the leader sent what a quorum has acknowledged.
-    pub(super) fn lasts(&self) -> Duration {
-        self.lasts
+    /// The lease duration, measured from the send time of the request that a quorum acknowledged.
+    pub(super) fn duration(&self) -> Duration {
+        self.duration
     }
 
     /// The longest read lease for a follower. Waiting for its end takes less than a leadership transfer may.
     pub(super) fn longest_grant(&self) -> Duration {
-        self.for_reads.mul_f64(PART).min(MAX_GRANT)
+        self.for_reads.mul_f64(LEASE_RATIO).min(MAX_GRANT)
     }
 
     /// The time until the lease ends, if the replica has one and there are other voters.
     pub(super) fn remaining(&self, metrics: &RaftMetrics<Consensus>) -> Option<Duration> {
-        let leader = Published::of(metrics)?;
-        let noted = self.noted.read();
-        noted.established(leader)?;
-        let times = noted.heard.iter().map(|(_, sent)| *sent);
+        let leader = Published::from_metrics(metrics)?;
+        let state = self.state.read();
+        state.established(leader)?;
+        let times = state.acks.iter().map(|(_, sent)| *sent);
         let confirmed =
-            times.filter(|since| noted.confirms(leader, |sent| sent >= *since)).max()?;
+            times.filter(|since| state.confirms(leader, |sent| sent >= *since)).max()?;
         self.for_reads.checked_sub(confirmed.elapsed())
     }
 
-    /// Notes how far the state here is applied. To be called when that can be read.
-    pub(super) fn note_applied(&self, position: Option<Position>) {
-        self.noted.write().applied = position;
+    /// Call this once the state at `position` is readable.
+    pub(super) fn record_applied(&self, position: Option<Position>) {
+        self.state.write().applied = position;
     }
 
-    /// Whether the log is applied here up to that place.
     pub(super) fn has_applied(&self, index: u64) -> bool {
-        self.noted.read().applied.is_some_and(|applied| applied.index >= index)
+        self.state.read().applied.is_some_and(|applied| applied.index >= index)
     }
 
-    /// Notes what another replica is about to be told by the leader of a term: how far the log is committed, and where
-    /// in it the newest members stand of whom it hears.
-    pub(super) fn note_said(&self, term: u64, committed: Option<u64>, members: Option<u64>) {
-        self.say(term, |said| {
-            said.committed = said.committed.max(committed.unwrap_or(0));
-            said.members = said.members.max(members.unwrap_or(0));
+    /// Records the commit index and the latest membership index of a message, before it is sent.
+    pub(super) fn record_sent(&self, term: u64, committed: Option<u64>, membership: Option<u64>) {
+        self.update_sent(term, |summary| {
+            summary.committed = summary.committed.max(committed.unwrap_or(0));
+            summary.membership_index = summary.membership_index.max(membership.unwrap_or(0));
         });
     }
 
-    /// Notes that this replica is about to vote or campaign in `term`, which ends its lease of any earlier term.
-    pub(super) fn note_vote(&self, term: u64) {
-        self.say(term, |_| {});
+    /// Records that this replica is about to vote or campaign in `term`, which ends its lease of any earlier term.
+    pub(super) fn record_vote(&self, term: u64) {
+        self.update_sent(term, |_| {});
     }
 
-    /// Notes that the leader of a term is about to ask for another one.
-    pub(super) fn note_farewell(&self, term: u64) {
-        self.say(term, |said| said.farewell = true);
+    /// Records a leadership transfer, before its request is sent.
+    pub(super) fn record_transfer(&self, term: u64) {
+        self.update_sent(term, |summary| summary.transferring = true);
     }
 
-    /// Whether the leader of that term has asked for another one.
-    pub(super) fn has_said_farewell(&self, term: u64) -> bool {
-        let said = self.noted.read().said;
-        said.term == term && said.farewell
+    pub(super) fn is_transferring(&self, term: u64) -> bool {
+        let summary = self.state.read().sent;
+        summary.term == term && summary.transferring
     }
 
-    fn say(&self, term: u64, say: impl FnOnce(&mut Said)) {
-        let Noted { said, heard, .. } = &mut *self.noted.write();
-        if term > said.term {
-            *said = Said { term, ..Said::default() };
-            heard.clear();
+    fn update_sent(&self, term: u64, update: impl FnOnce(&mut Sent)) {
+        let LeaseState { sent: summary, acks, .. } = &mut *self.state.write();
+        if term > summary.term {
+            *summary = Sent { term, ..Sent::default() };
+            acks.clear();
         }
-        // What is still said of an earlier term, nobody believes who knows of this one.
-        if term == said.term {
-            say(said);
+        // Messages of earlier terms do not matter: replicas that know this term reject them.
+        if term == summary.term {
+            update(summary);
         }
     }
 
-    /// Notes that another replica has acknowledged what the leader of a term told it, and sent it then.
-    pub(super) fn note_heard(&self, term: u64, replica: u64, sent: Instant) {
-        let Noted { said, heard, .. } = &mut *self.noted.write();
-        if term != said.term {
+    /// Records that `replica` acknowledged a request of `term` that was sent at `sent`.
+    pub(super) fn record_ack(&self, term: u64, replica: u64, sent: Instant) {
+        let LeaseState { sent: summary, acks, .. } = &mut *self.state.write();
+        if term != summary.term {
             return;
         }
-        match heard.iter_mut().find(|(known, _)| *known == replica) {
+        match acks.iter_mut().find(|(known, _)| *known == replica) {
             Some((_, before)) => *before = sent.max(*before),
-            None => heard.push((replica, sent)),
+            None => acks.push((replica, sent)),
         }
     }
 
     /// The lease, if the replica leads and has one.
-    pub(super) fn held(&self, metrics: &RaftMetrics<Consensus>) -> Option<Held> {
-        self.judge(Published::of(metrics)?, Instant::now())
+    pub(super) fn held(&self, metrics: &RaftMetrics<Consensus>) -> Option<ValidLease> {
+        self.check(Published::from_metrics(metrics)?, Instant::now())
     }
 
-    /// The lease, if it is one whatever the time: where there is no other voter, nobody else can be elected.
-    pub(super) fn held_alone(&self, metrics: &RaftMetrics<Consensus>) -> Option<Held> {
-        let leader = Published::of(metrics).filter(Published::is_alone)?;
-        self.judge(leader, Instant::now())
+    /// The lease of a sole voter. It does not expire, because no other replica can be elected.
+    pub(super) fn held_as_sole_voter(
+        &self,
+        metrics: &RaftMetrics<Consensus>,
+    ) -> Option<ValidLease> {
+        let leader = Published::from_metrics(metrics).filter(Published::is_sole_voter)?;
+        self.check(leader, Instant::now())
     }
 
-    /// What a read here must wait for, if a quorum confirms the term afterwards.
-    pub(super) fn if_confirmed(&self, metrics: &RaftMetrics<Consensus>) -> Option<Held> {
-        let leader = Published::of(metrics)?;
-        self.noted.read().established(leader)
+    /// The term and read index to use if a quorum confirms the term afterwards.
+    pub(super) fn if_confirmed(&self, metrics: &RaftMetrics<Consensus>) -> Option<ValidLease> {
+        let leader = Published::from_metrics(metrics)?;
+        self.state.read().established(leader)
     }
 
-    /// Whether a quorum has acknowledged what this replica has sent since then as the leader of that term.
+    /// Whether a quorum has acknowledged a request of `term` sent at or after `since`.
     pub(super) fn confirmed_since(
         &self,
-        then: Instant,
+        since: Instant,
         term: u64,
         metrics: &RaftMetrics<Consensus>,
     ) -> bool {
-        // What was published is looked at before what was noted, so that the latter is never the older one.
-        Published::of(metrics)
+        // The metrics are read first, so that the lease state is at least as recent.
+        Published::from_metrics(metrics)
             .filter(|leader| leader.term == term)
-            .is_some_and(|leader| self.noted.read().confirms(leader, |sent| sent >= then))
+            .is_some_and(|leader| self.state.read().confirms(leader, |sent| sent >= since))
     }
 
-    /// Whether the replica leads and a quorum has answered within [`lasts`](Lease::lasts). With long timers that is
-    /// longer than reads may rely on.
+    /// Whether the replica leads and a quorum has responded within [`duration`](Lease::duration). With long
+    /// timers that is longer than reads may rely on.
     pub(super) fn has_quorum(&self, metrics: &RaftMetrics<Consensus>) -> bool {
-        Published::of(metrics)
-            .and_then(|leader| self.judge_within(self.lasts, leader, Instant::now()))
+        Published::from_metrics(metrics)
+            .and_then(|leader| self.check_within(self.duration, leader, Instant::now()))
             .is_some()
     }
 
-    fn judge(&self, leader: Published<'_>, now: Instant) -> Option<Held> {
-        self.judge_within(self.for_reads, leader, now)
+    fn check(&self, leader: Published<'_>, now: Instant) -> Option<ValidLease> {
+        self.check_within(self.for_reads, leader, now)
     }
 
-    fn judge_within(&self, span: Duration, leader: Published<'_>, now: Instant) -> Option<Held> {
-        let noted = self.noted.read();
-        let lately = |sent| now.saturating_duration_since(sent) < span;
-        let leads = noted.confirms(leader, lately) || planted(Bug::EndlessLease);
-        noted.established(leader).filter(|_| leads)
+    fn check_within(
+        &self,
+        span: Duration,
+        leader: Published<'_>,
+        now: Instant,
+    ) -> Option<ValidLease> {
+        let state = self.state.read();
+        let is_recent = |sent| now.saturating_duration_since(sent) < span;
+        let leads = state.confirms(leader, is_recent) || injected(Bug::EndlessLease);
+        state.established(leader).filter(|_| leads)
     }
 }
 
-impl Noted {
+impl LeaseState {
     /// The conditions of a read other than a quorum's confirmation: the term's first entry is applied, and neither a
     /// leadership transfer nor an unpublished membership was sent.
-    fn established(&self, leader: Published<'_>) -> Option<Held> {
-        let said = self.said_by(leader)?;
-        let begun = self.applied.is_some_and(|applied| applied.term == leader.term);
-        (begun && !said.farewell && said.members <= leader.members)
-            .then_some(Held { term: leader.term, index: said.committed })
+    fn established(&self, leader: Published<'_>) -> Option<ValidLease> {
+        let summary = self.sent_by(leader)?;
+        let started = self.applied.is_some_and(|applied| applied.term == leader.term);
+        (started && !summary.transferring && summary.membership_index <= leader.membership_index)
+            .then_some(ValidLease { term: leader.term, index: summary.committed })
     }
 
-    /// What a leader has said in its term; nothing if there is a later one.
-    fn said_by(&self, leader: Published<'_>) -> Option<Said> {
-        match self.said.term {
+    /// The summary for the leader's term; `None` if there is a later term.
+    fn sent_by(&self, leader: Published<'_>) -> Option<Sent> {
+        match self.sent.term {
             term if term > leader.term => None,
-            term if term < leader.term => Some(Said::default()),
-            _ => Some(self.said),
+            term if term < leader.term => Some(Sent::default()),
+            _ => Some(self.sent),
         }
     }
 
-    /// Whether a majority of each set of voters has acknowledged something that was sent at such a time. The leader itself
-    /// needs no telling.
-    fn confirms(&self, leader: Published<'_>, such: impl Fn(Instant) -> bool) -> bool {
-        let Some(said) = self.said_by(leader) else { return false };
-        let heard = if said.term == leader.term { self.heard.as_slice() } else { &[] };
+    /// Whether a majority of each voter set, counting the leader, acknowledged a request whose send time `is_fresh`.
+    fn confirms(&self, leader: Published<'_>, is_fresh: impl Fn(Instant) -> bool) -> bool {
+        let Some(summary) = self.sent_by(leader) else { return false };
+        let acks = if summary.term == leader.term { self.acks.as_slice() } else { &[] };
         let confirms = |voter: &&u64| {
-            **voter == leader.replica || heard.iter().any(|(by, sent)| by == *voter && such(*sent))
+            **voter == leader.replica
+                || acks.iter().any(|(by, sent)| by == *voter && is_fresh(*sent))
         };
-        said.members <= leader.members
+        summary.membership_index <= leader.membership_index
             && leader.voters.iter().all(|set| set.iter().filter(confirms).count() > set.len() / 2)
     }
 }
@@ -286,11 +293,11 @@ impl Noted {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_millis(10);
+    const MARGIN: Duration = Duration::from_millis(10);
 
-    /// What is published of replica 1, which leads three in term 3.
+    /// Replica 1 as the leader of term 3.
     fn published(voters: &[BTreeSet<u64>]) -> Published<'_> {
-        Published { replica: 1, term: 3, members: 10, voters }
+        Published { replica: 1, term: 3, membership_index: 10, voters }
     }
 
     fn three() -> [BTreeSet<u64>; 1] {
@@ -301,90 +308,90 @@ mod tests {
         [BTreeSet::from([1])]
     }
 
-    /// It has a lease for as long as one lasts from then on.
+    /// A valid lease and its start time.
     fn leader() -> (Lease, Instant) {
-        let (lease, sent) = (Lease::of(&Timers::default()), Instant::now());
-        lease.note_said(3, Some(20), Some(10));
-        lease.note_applied(Some(Position { term: 3, index: 21 }));
-        lease.note_heard(3, 2, sent);
+        let (lease, sent) = (Lease::new(&Timers::default()), Instant::now());
+        lease.record_sent(3, Some(20), Some(10));
+        lease.record_applied(Some(Position { term: 3, index: 21 }));
+        lease.record_ack(3, 2, sent);
         (lease, sent)
     }
 
     #[test]
     fn a_lease_ends_before_a_quorum_may_elect_another_leader() {
         let ((lease, sent), three, alone) = (leader(), three(), alone());
-        let held = Some(Held { term: 3, index: 20 });
-        assert_eq!(lease.judge(published(&three), sent), held);
-        assert_eq!(lease.judge(published(&three), sent + lease.lasts() - SOON), held);
-        assert_eq!(lease.judge(published(&three), sent + lease.lasts()), None);
-        assert!(lease.lasts() < Timers::default().election_max);
-        assert_eq!(lease.judge(published(&alone), sent + lease.lasts()), held);
+        let held = Some(ValidLease { term: 3, index: 20 });
+        assert_eq!(lease.check(published(&three), sent), held);
+        assert_eq!(lease.check(published(&three), sent + lease.duration() - MARGIN), held);
+        assert_eq!(lease.check(published(&three), sent + lease.duration()), None);
+        assert!(lease.duration() < Timers::default().election_max);
+        assert_eq!(lease.check(published(&alone), sent + lease.duration()), held);
     }
 
     #[test]
     fn long_timers_do_not_extend_reads_beyond_the_longest_hold() {
         let ((default, sent), three) = (leader(), three());
         let timers = Timers::new(None, Some(Duration::from_secs(10))).unwrap();
-        let lease = Lease { noted: default.noted.clone(), ..Lease::of(&timers) };
-        assert!(lease.judge(published(&three), sent + default.lasts() - SOON).is_some());
-        assert!(lease.judge(published(&three), sent + default.lasts()).is_none());
+        let lease = Lease { state: default.state.clone(), ..Lease::new(&timers) };
+        assert!(lease.check(published(&three), sent + default.duration() - MARGIN).is_some());
+        assert!(lease.check(published(&three), sent + default.duration()).is_none());
     }
 
     #[test]
     fn a_majority_of_each_set_of_voters_must_have_answered_in_this_term() {
         let (lease, sent) = leader();
         let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 3, 4, 5])];
-        assert!(lease.judge(published(&joint), sent).is_none());
-        lease.note_heard(3, 4, sent);
-        assert!(lease.judge(published(&joint), sent).is_none(), "two of four are no majority");
-        lease.note_heard(2, 5, sent);
-        assert!(lease.judge(published(&joint), sent).is_none(), "that was another leader's");
-        lease.note_heard(3, 5, sent);
-        assert!(lease.judge(published(&joint), sent).is_some());
-        lease.note_said(4, None, None);
+        assert!(lease.check(published(&joint), sent).is_none());
+        lease.record_ack(3, 4, sent);
+        assert!(lease.check(published(&joint), sent).is_none(), "two of four are no majority");
+        lease.record_ack(2, 5, sent);
+        assert!(lease.check(published(&joint), sent).is_none(), "ack of an earlier term");
+        lease.record_ack(3, 5, sent);
+        assert!(lease.check(published(&joint), sent).is_some());
+        lease.record_sent(4, None, None);
         let next = Published { term: 4, ..published(&joint) };
-        lease.note_applied(Some(Position { term: 4, index: 22 }));
-        assert!(lease.judge(next, sent).is_none(), "nobody has answered that one yet");
+        lease.record_applied(Some(Position { term: 4, index: 22 }));
+        assert!(lease.check(next, sent).is_none(), "no ack in the new term");
     }
 
     #[test]
-    fn who_hands_over_has_no_lease_in_that_term_any_more() {
+    fn a_leadership_transfer_ends_the_lease_for_its_term() {
         let ((lease, sent), three, alone) = (leader(), three(), alone());
-        lease.note_farewell(2);
-        assert!(lease.judge(published(&three), sent).is_some(), "that was long ago");
-        lease.note_farewell(3);
-        assert!(lease.judge(published(&three), sent).is_none());
-        assert!(lease.judge(published(&alone), sent).is_none());
-        lease.note_applied(Some(Position { term: 5, index: 30 }));
+        lease.record_transfer(2);
+        assert!(lease.check(published(&three), sent).is_some(), "an earlier term");
+        lease.record_transfer(3);
+        assert!(lease.check(published(&three), sent).is_none());
+        assert!(lease.check(published(&alone), sent).is_none());
+        lease.record_applied(Some(Position { term: 5, index: 30 }));
         let again = Published { term: 5, ..published(&alone) };
-        assert!(lease.judge(again, sent).is_some(), "elected anew");
-        lease.note_vote(5);
-        assert!(lease.judge(again, sent).is_some(), "that was for itself");
-        lease.note_vote(6);
-        assert!(lease.judge(again, sent).is_none(), "not published yet");
+        assert!(lease.check(again, sent).is_some(), "re-elected");
+        lease.record_vote(5);
+        assert!(lease.check(again, sent).is_some(), "its own election");
+        lease.record_vote(6);
+        assert!(lease.check(again, sent).is_none(), "not published yet");
     }
 
     #[test]
-    fn others_who_know_of_newer_members_may_elect_as_they_do() {
+    fn there_is_no_lease_while_a_sent_membership_is_unpublished() {
         let ((lease, sent), three, alone) = (leader(), three(), alone());
-        lease.note_said(3, None, Some(22));
-        assert!(lease.judge(published(&three), sent).is_none());
-        assert!(lease.judge(published(&alone), sent).is_none());
-        let newer = Published { members: 22, ..published(&three) };
-        assert!(lease.judge(newer, sent).is_some());
+        lease.record_sent(3, None, Some(22));
+        assert!(lease.check(published(&three), sent).is_none());
+        assert!(lease.check(published(&alone), sent).is_none());
+        let newer = Published { membership_index: 22, ..published(&three) };
+        assert!(lease.check(newer, sent).is_some());
     }
 
     #[test]
-    fn a_new_leader_first_applies_what_there_was_before_it() {
+    fn a_new_leader_first_applies_the_entries_of_earlier_terms() {
         let ((lease, sent), three) = (leader(), three());
-        lease.note_applied(Some(Position { term: 2, index: 19 }));
-        assert!(lease.judge(published(&three), sent).is_none());
-        // And any leader what it has told others that they may apply.
-        lease.note_applied(Some(Position { term: 3, index: 20 }));
-        lease.note_said(3, Some(21), None);
-        let held = lease.judge(published(&three), sent).unwrap();
+        lease.record_applied(Some(Position { term: 2, index: 19 }));
+        assert!(lease.check(published(&three), sent).is_none());
+        // A leader must also apply up to the highest commit index that it has sent.
+        lease.record_applied(Some(Position { term: 3, index: 20 }));
+        lease.record_sent(3, Some(21), None);
+        let held = lease.check(published(&three), sent).unwrap();
         assert!(!lease.has_applied(held.index));
-        lease.note_applied(Some(Position { term: 3, index: 21 }));
+        lease.record_applied(Some(Position { term: 3, index: 21 }));
         assert!(lease.has_applied(held.index));
     }
 }

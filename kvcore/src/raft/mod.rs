@@ -15,11 +15,10 @@
 //! - `snapshot`: snapshot transfer and staging.
 //!
 //! The folders share `lease` and `vote_hold` (lease reads), `grants` and `read_lease` (those of followers),
-//! `group_lock` (exclusive use of a
-//! group's storage), `config`, `types` and `membership` (openraft setup and encodings) and
-//! `blocking` (disk I/O). `fuzzing` exposes the decoders.
+//! `group_lock` (exclusive use of a group's storage), `config`, `types` and `membership` (openraft setup
+//! and encodings) and `blocking` (disk I/O). `fuzzing` exposes the decoders.
 //!
-//! The owner of a group triggers log compaction ([`Group::trim`]), which purges no further than the
+//! The owner of a group triggers log compaction ([`Group::compact_log`]), which purges no further than the
 //! engine has persisted. A replica that needs purged entries gets a snapshot: the group's part of
 //! the engine, sent as files separately from the log and installed atomically.
 //!
@@ -50,7 +49,7 @@ pub(crate) use blocking::{blocking, blocking_in_place};
 pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
-pub(crate) use group_lock::Hold;
+pub(crate) use group_lock::GroupLock;
 pub(crate) use read_lease::ValidReadLease;
 pub use replication::confirmer::Confirmer;
 pub use snapshot::staging::Staging;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::rpc::message;
-use crate::types::{Bug, planted};
+use crate::types::{Bug, injected};
 use crate::wal::Position;
 
 /// The read lease of one replica. Clones share it. Its times are boot times, which include suspend.
@@ -36,8 +36,8 @@ pub(crate) struct ValidReadLease {
 
 impl ReadLease {
     /// Records an entry before it is acknowledged to the leader of a term. Also needed without a lease: one may be in flight.
-    pub(super) fn note_received(&self, term: u64, index: u64) {
-        if !planted(Bug::UnappliedLocalRead) {
+    pub(super) fn record_received(&self, term: u64, index: u64) {
+        if !injected(Bug::UnappliedLocalRead) {
             let mut state = self.0.lock();
             state.required = state.required.max(Some(Position { term, index }));
         }
@@ -84,7 +84,7 @@ mod tests {
     fn a_lease_counts_from_the_request_and_covers_entries_that_overtake_it() {
         let lease = ReadLease::default();
         let accept = lease.request(Duration::from_micros(100));
-        lease.note_received(2, 11);
+        lease.record_received(2, 11);
         accept(&GRANT);
         assert_eq!([599, 600].map(|now| index_at(&lease, now)), [Some(11), None]);
     }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn uncommitted_entries_of_an_earlier_term_are_not_awaited() {
         let lease = ReadLease::default();
-        lease.note_received(1, 99);
+        lease.record_received(1, 99);
         lease.request(Duration::ZERO)(&GRANT);
         assert_eq!(index_at(&lease, 0), Some(10));
     }

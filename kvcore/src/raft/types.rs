@@ -20,7 +20,7 @@ pub(super) type Term = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub(super) type Vote = openraft::impls::Vote<LeaderId>;
 pub(super) type LogId = openraft::impls::LogId<Term>;
 pub(super) type LogEntry = Entry<Term, EntryPayload<Payload, Membership>>;
-pub(super) type Membership = openraft::Membership<u64, Home>;
+pub(super) type Membership = openraft::Membership<u64, Location>;
 pub(super) type StoredMembership = openraft::StoredMembership<Term, Membership>;
 pub(super) type SnapshotMeta = openraft::storage::SnapshotMeta<Term, Membership>;
 
@@ -28,20 +28,20 @@ impl RaftTypeConfig for Consensus {
     type D = Payload;
     type R = Reply;
     type NodeId = u64;
-    type Node = Home;
+    type Node = Location;
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
     type Payload = EntryPayload<Payload, Membership>;
     type Entry = LogEntry;
     type Membership = Membership;
-    type MembershipEdit = openraft::ChangeMembers<u64, Home>;
+    type MembershipEdit = openraft::ChangeMembers<u64, Location>;
     type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
     type Responder<T>
         = OneshotResponder<Self, T>
     where
         T: OptionalSend + 'static;
-    /// Room for one on the spot would be multiplied: each group has a table of thousands of them.
+    /// No inline storage: each group preallocates thousands of batches.
     type Batch<T>
         = Vec<T>
     where
@@ -49,7 +49,7 @@ impl RaftTypeConfig for Consensus {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// What a log entry carries: bytes that only the floor above understands. Cheap to clone.
+/// The opaque application data of a log entry. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub Bytes);
 
@@ -65,27 +65,27 @@ impl fmt::Display for Payload {
     }
 }
 
-/// Where a replica lives.
+/// A replica's location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Home {
+pub struct Location {
     /// The node that holds it.
     pub node: NodeId,
 }
 
-impl fmt::Display for Home {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.node)
     }
 }
 
-/// What applying one payload came to. It never leaves the process of the replica that proposed it.
+/// The result of applying a payload. It never leaves the process of the replica that proposed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// Nothing to say: the entry was Raft's own.
+    /// For Raft's internal entries.
     Nothing,
     /// One outcome for each command of a partition's entry, in their order.
     Outcomes(Vec<Outcome>),
-    /// What metadata answers.
+    /// The encoded result of a metadata change.
     Bytes(Bytes),
 }
 
@@ -121,13 +121,12 @@ pub(super) fn vote_from_wire(vote: Option<&message::Vote>) -> Result<Vote, Error
     })
 }
 
-/// A message between replicas that lacks what every such message has.
+/// The error for a Raft RPC without a required field.
 pub(super) fn missing(field: &'static str) -> Error {
-    Error::new(Kind::InvalidArgument, "message between replicas is incomplete")
-        .with("missing", field)
+    Error::invalid_argument("message between replicas is incomplete").with("missing", field)
 }
 
-/// Our error as openraft's storage traits want it; the kind stays readable inside.
+/// Wraps an error for openraft's storage traits, preserving its kind.
 pub(super) fn to_io(error: Error) -> io::Error {
     let kind = match error.kind() {
         Kind::StorageFull => io::ErrorKind::StorageFull,

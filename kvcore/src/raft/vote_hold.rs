@@ -7,7 +7,7 @@
 //! No leader assumes more than [`MAX_HOLD`]. That bound covers the cases in which the hold is unknown, with no state
 //! on disk: a follower that restarts with a shorter timeout, and a peer that does not know the field.
 //!
-//! A leader that grants a read lease is held likewise.
+//! A leader likewise stays out of elections until the read leases that it has granted have expired.
 //!
 //! Leadership transfers are exempt: the leader gives up its lease first.
 
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::config::Timers;
-use crate::types::{Bug, Error, Kind, Result, planted};
+use crate::types::{Bug, Error, Kind, Result, injected};
 
 /// The longest hold that a lease read may rely on. Part of the wire protocol: it is the election timeout of peers that
 /// neither send nor read `Append.hold_ms`.
@@ -28,17 +28,17 @@ pub(super) const MAX_HOLD: Duration = Duration::from_secs(1);
 pub(super) const MAX_GRANT: Duration = Duration::from_millis(500);
 
 /// The part of a hold that a lease lasts, and so the lowest ratio of two clocks' rates that leases tolerate.
-pub(super) const PART: f64 = 0.7;
+pub(super) const LEASE_RATIO: f64 = 0.7;
 
 /// The time after which a lease has ended on any other node's clock.
 pub(super) fn with_drift(lease: Duration) -> Duration {
-    lease.div_f64(PART)
+    lease.div_f64(LEASE_RATIO)
 }
 
 /// The hold on one replica. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct VoteHold {
-    /// The hold that this replica assumes as a leader, and keeps unasked as a follower.
+    /// The hold that this replica assumes as a leader, and always observes as a follower.
     own_ms: u32,
     until: Arc<Mutex<Option<Instant>>>,
 }
@@ -71,7 +71,7 @@ impl VoteHold {
 
     /// Extends the hold to the end of a read lease that is granted now.
     pub(super) fn cover_grant(&self, lease: Duration) {
-        if !planted(Bug::VotingGrantor) {
+        if !injected(Bug::VotingGrantor) {
             let mut until = self.until.lock();
             *until = until.max(Some(Instant::now() + with_drift(lease)));
         }

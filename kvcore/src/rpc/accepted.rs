@@ -1,4 +1,4 @@
-//! The registry of accepted connections, through which an operator lists and closes those of clients.
+//! The registry of accepted connections, used to list and close client connections.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The longest name of a process that is kept.
+/// Longer process names are truncated.
 const NAME_CHARS: usize = 80;
 
 /// One open connection.
@@ -20,20 +20,19 @@ pub struct Accepted {
     id: u64,
     address: SocketAddr,
     opened: Instant,
-    /// Set once it has turned out to be a client's.
+    /// Set once the peer is identified as a client.
     client: OnceLock<ClientDetails>,
     requests: AtomicU64,
     close: Notify,
 }
 
-/// What is known of the client on a connection.
 #[derive(Debug)]
 pub(crate) struct ClientDetails {
     /// The first user that has authenticated on it.
     pub(crate) user: Option<Arc<str>>,
     /// The name that the client has claimed for its process.
     pub(crate) process: Option<String>,
-    /// Whether it carries a link, as opposed to plain gRPC calls.
+    /// Whether it carries a link, as opposed to public RPCs.
     pub(crate) link: bool,
 }
 

@@ -1,8 +1,11 @@
 //! Cluster time: the median of the members' wall clocks, as one process knows it.
 //!
-//! Times that are compared across processes use it in place of the local wall clock. A node learns the members' clocks from
-//! their pongs, and a thin client learns the result with its routes. The log times that are ahead of it travel the same way.
-//! Between two readings it advances with the monotonic clock. It is an estimate and may step back, so safety never depends on it.
+//! Times that are compared across processes use it in place of the local wall clock. A node reads the members' clocks from
+//! their ping replies, and a thin client receives the result with its routes. Between two readings it advances with the
+//! monotonic clock. It is an estimate and may step back, so safety never depends on it.
+//!
+//! A partition's *log time* is the highest leader wall clock in its log. Log times that are ahead of cluster time are
+//! sent in the same messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,26 +33,26 @@ struct Inner {
     members: Mutex<BTreeMap<NodeId, Reading>>,
 }
 
-/// What another process has reported.
+/// A clock reading reported by another process.
 #[derive(Clone)]
 struct Reading {
     /// When it arrived, on the monotonic clock.
     at: Duration,
-    /// The least and the most by which the reported clock is ahead of the monotonic clock here, in milliseconds.
-    least: i128,
-    most: i128,
+    /// Bounds on the reported clock's offset from the local monotonic clock, in milliseconds.
+    min_offset: i128,
+    max_offset: i128,
     /// The log times that were well ahead of cluster time.
     log_times: BTreeMap<PartitionId, u64>,
 }
 
 impl Reading {
     fn new(time_ms: u64, at: Duration, round_trip: Duration) -> Reading {
-        let least = i128::from(time_ms) - i128::from(millis(at));
-        let most = least + i128::from(millis(round_trip));
-        Reading { at, least, most, log_times: BTreeMap::new() }
+        let min_offset = i128::from(time_ms) - i128::from(millis(at));
+        let max_offset = min_offset + i128::from(millis(round_trip));
+        Reading { at, min_offset, max_offset, log_times: BTreeMap::new() }
     }
 
-    fn with(self, log_times: &[message::LogTime]) -> Reading {
+    fn with_log_times(self, log_times: &[message::LogTime]) -> Reading {
         let log_times = log_times
             .iter()
             .filter_map(|it| Some((PartitionId(u16::try_from(it.partition).ok()?), it.time_ms)));
@@ -59,21 +62,21 @@ impl Reading {
     /// The reported clock at a later time. If the local wall clock agrees with the reading, it is the more precise one.
     fn time_ms(&self, now: Duration, wall_ms: u64) -> u64 {
         let now_ms = i128::from(millis(now));
-        let possible = self.least - ROUNDING_MS..=self.most + ROUNDING_MS;
+        let possible = self.min_offset - ROUNDING_MS..=self.max_offset + ROUNDING_MS;
         match possible.contains(&(i128::from(wall_ms) - now_ms)) {
             true => wall_ms,
-            false => u64::try_from((now_ms + self.least).max(0)).unwrap_or(u64::MAX),
+            false => u64::try_from((now_ms + self.min_offset).max(0)).unwrap_or(u64::MAX),
         }
     }
 
     fn log_times(&self, now: Duration) -> impl Iterator<Item = (PartitionId, u64)> {
-        let passed = millis(now.saturating_sub(self.at));
-        self.log_times.iter().map(move |(id, time_ms)| (*id, time_ms.saturating_add(passed)))
+        let elapsed = millis(now.saturating_sub(self.at));
+        self.log_times.iter().map(move |(id, time_ms)| (*id, time_ms.saturating_add(elapsed)))
     }
 }
 
 impl ClusterTime {
-    /// One that follows the local wall clock until it learns otherwise.
+    /// Follows the local wall clock until the first reading.
     pub fn new(clock: Arc<dyn Clock>) -> ClusterTime {
         ClusterTime(Arc::new(Inner { clock, known: RwLock::default(), members: Mutex::default() }))
     }
@@ -87,9 +90,9 @@ impl ClusterTime {
     pub fn log_time_ms(&self, partition: Option<PartitionId>) -> u64 {
         let (now, wall_ms) = (self.0.clock.monotonic(), self.0.clock.wall_ms());
         let Some(known) = &*self.0.known.read() else { return wall_ms };
-        let passed = millis(now.saturating_sub(known.at));
+        let elapsed = millis(now.saturating_sub(known.at));
         let ahead = partition.and_then(|partition| known.log_times.get(&partition));
-        known.time_ms(now, wall_ms).max(ahead.map_or(0, |time_ms| time_ms.saturating_add(passed)))
+        known.time_ms(now, wall_ms).max(ahead.map_or(0, |time_ms| time_ms.saturating_add(elapsed)))
     }
 
     /// Whether there was a reading after that time of the monotonic clock.
@@ -110,13 +113,16 @@ impl ClusterTime {
             return;
         }
         let now = self.0.clock.monotonic();
-        let mut new = Reading::new(routes.time_ms, now, round_trip).with(&routes.log_times);
+        let mut new =
+            Reading::new(routes.time_ms, now, round_trip).with_log_times(&routes.log_times);
         let mut known = self.0.known.write();
         // A slow answer must not make a consistent estimate less precise.
-        if let Some(old) =
-            known.as_ref().filter(|old| old.least <= new.most && new.least <= old.most)
+        if let Some(old) = known
+            .as_ref()
+            .filter(|old| old.min_offset <= new.max_offset && new.min_offset <= old.max_offset)
         {
-            (new.least, new.most) = (new.least.max(old.least), new.most.min(old.most));
+            (new.min_offset, new.max_offset) =
+                (new.min_offset.max(old.min_offset), new.max_offset.min(old.max_offset));
         }
         *known = Some(new);
     }
@@ -126,7 +132,7 @@ impl ClusterTime {
         *self.0.known.write() = parent.0.known.try_read().and_then(|known| known.clone());
     }
 
-    /// For a node: notes the times of a member, for the next [`update`](ClusterTime::update).
+    /// For a node: records the times of a member, for the next [`update`](ClusterTime::update).
     pub(crate) fn learn_from_member(
         &self,
         node: NodeId,
@@ -135,7 +141,7 @@ impl ClusterTime {
     ) {
         if pong.time_ms != 0 {
             let reading = Reading::new(pong.time_ms, self.0.clock.monotonic(), round_trip);
-            self.0.members.lock().insert(node, reading.with(&pong.log_times));
+            self.0.members.lock().insert(node, reading.with_log_times(&pong.log_times));
         }
     }
 
@@ -149,7 +155,7 @@ impl ClusterTime {
         let mut members = self.0.members.lock();
         members.retain(|node, _| reachable.contains(node));
         let (now, wall_ms) = (self.0.clock.monotonic(), self.0.clock.wall_ms());
-        let own = Reading::new(wall_ms, now, Duration::ZERO).with(own);
+        let own = Reading::new(wall_ms, now, Duration::ZERO).with_log_times(own);
         let all = || members.values().chain([&own]);
         let mut clocks = Vec::from_iter(all().map(|it| it.time_ms(now, wall_ms)));
         clocks.sort_unstable();

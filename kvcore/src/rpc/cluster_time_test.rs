@@ -26,11 +26,11 @@ fn a_client_uses_its_own_clock_only_if_that_agrees_with_the_nodes() {
 }
 
 #[test]
-fn a_jump_of_the_own_clock_and_a_slow_answer_change_nothing() {
+fn local_clock_jump_and_slow_reply_do_not_change_the_estimate() {
     let (clock, time) = with_wall_clock(NOW);
     time.learn_from_routes(&routes(NOW), ROUND_TRIP);
     clock.set_wall(NOW - HOUR);
-    clock.pass(1_000);
+    clock.advance(1_000);
     assert_eq!(time.now_ms(), NOW + 1_000);
     time.learn_from_routes(&routes(NOW + 100), Duration::from_secs(1));
     assert_eq!(time.now_ms(), NOW + 1_000);
@@ -52,7 +52,7 @@ fn a_node_takes_the_median_of_the_reachable_members() {
 }
 
 #[test]
-fn of_two_clocks_the_later_counts_unless_it_has_jumped() {
+fn median_of_two_clocks_is_the_later_unless_it_has_jumped() {
     assert_eq!(median(&[NOW, NOW + 9_000], NOW), NOW + 9_000);
     assert_eq!(median(&[NOW, NOW + 30 * HOUR], NOW - 500), NOW);
     assert_eq!(median(&[NOW - 30 * HOUR, NOW], NOW - 500), NOW);
@@ -66,7 +66,7 @@ fn log_times_reach_a_client_also_for_a_partition_that_has_split() {
     let pong = message::Pong { time_ms: NOW, log_times, ..Default::default() };
     node.learn_from_member(NodeId(2), &pong, ROUND_TRIP);
     node.update(&[NodeId(2)].into(), &Layout::new(4), &[ahead(1, 2)]);
-    clock.pass(7);
+    clock.advance(7);
     let routes = message::Routes { log_times: node.log_times(), ..routes(node.now_ms()) };
     client.learn_from_routes(&routes, ROUND_TRIP);
     let (_, child) = with_wall_clock(0);

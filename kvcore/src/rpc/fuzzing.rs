@@ -11,18 +11,21 @@ use super::grpc::framing::Decoder;
 use super::handler::{Caller, Handler};
 use super::link::activity::Activity;
 use super::link::handshake::{Identity, receive};
-use super::link::inbound::{Budgets, Serving};
+use super::link::inbound::{Budgets, Dispatcher};
 use super::link::{Link, run};
 use super::message::{Frame, Packet, frame};
 use crate::types::{Error, Kind, Result};
 
-/// Bytes that may wait to be sent, and those of requests being handled.
-const ROOM: usize = 1 << 20;
+// Released names.
+pub use self::{check_handshake as greet, run_link as carry};
 
-/// A packet as it arrives.
+/// The limit on queued bytes, and on bytes of requests in flight.
+const QUOTA_BYTES: usize = 1 << 20;
+
+/// Decodes a packet.
 ///
 /// # Errors
-/// `Unavailable`, with which the link ends.
+/// `Unavailable`, which closes the link.
 pub fn decode(bytes: Bytes) -> Result<Packet> {
     Packet::decode(bytes)
         .map_err(|error| Error::new(Kind::Unavailable, "cannot decode the packet").because(error))
@@ -46,32 +49,28 @@ pub fn decode_stream(stream: &[u8], size: usize) -> (Vec<Packet>, Option<Error>)
     (packets, decoded.err())
 }
 
-/// A packet as it is sent.
+/// Encodes a packet.
 pub fn encode(packet: &Packet) -> Bytes {
     packet.encode_to_vec().into()
 }
 
-/// Takes the first packet of a link, at that time of the wall clock: who is there?
+/// Validates a link's first packet at wall-clock time `time_ms`, and returns the peer's identity.
 ///
 /// # Errors
-/// Those of a refused hello.
-pub fn greet(ours: &Identity, packet: Packet, time_ms: u64) -> Result<Caller> {
+/// The reason why the handshake was rejected.
+pub fn check_handshake(ours: &Identity, packet: Packet, time_ms: u64) -> Result<Caller> {
     let mut incoming = stream::iter([Ok(packet)]);
     let hello = receive(&mut incoming).now_or_never();
-    ours.admit(
-        hello.ok_or_else(|| {
-            Error::internal("the handshake blocked although a packet was ready")
-        })??,
-        time_ms,
-    )
+    let blocked = || Error::internal("the handshake blocked although a packet was ready");
+    ours.admit(hello.ok_or_else(blocked)??, time_ms)
 }
 
-/// Has an open link carry these packets and then `last`, which asks for something; the answer to that one, or
-/// nothing if the link has ended before.
+/// Feeds `packets` and then the request `last` to an open link. Returns the reply to `last`, or `None` if the link
+/// closed first.
 ///
 /// # Errors
 /// `Internal` if there is no runtime.
-pub fn carry(
+pub fn run_link(
     handler: Arc<dyn Handler>,
     packets: Vec<Packet>,
     last: Frame,
@@ -79,18 +78,20 @@ pub fn carry(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(Error::from)?.block_on(async {
         let caller = Arc::new(Caller::default());
-        let link = Link::new(ROOM, Activity::default());
-        let serving = Serving::new(link.clone(), Some(handler), caller.clone(), Budgets::new(ROOM));
+        let link = Link::new(QUOTA_BYTES, Activity::default());
+        let dispatcher =
+            Dispatcher::new(link.clone(), Some(handler), caller.clone(), Budgets::new(QUOTA_BYTES));
         link.open(&caller);
         let call = last.call;
         let last = Packet { log_sequence: 0, frames: vec![last] };
         let packets = packets.into_iter().chain([last]).map(Ok);
         let (outgoing, sent) = mpsc::channel(0);
-        let carried = run(&link, serving, stream::iter(packets).chain(stream::pending()), outgoing);
+        let running =
+            run(&link, dispatcher, stream::iter(packets).chain(stream::pending()), outgoing);
         let answered = async {
             let mut sent = sent.flatten();
-            while let Some(parcel) = sent.next().await {
-                let mut frames = parcel.packet.frames.into_iter();
+            while let Some(outbound) = sent.next().await {
+                let mut frames = outbound.packet.frames.into_iter();
                 if let Some(answer) = frames.find(|frame| frame.call == call) {
                     return answer.body;
                 }
@@ -98,7 +99,7 @@ pub fn carry(
             None
         };
         tokio::select! {
-            _ = carried => Ok(None),
+            _ = running => Ok(None),
             answer = answered => Ok(answer),
         }
     })

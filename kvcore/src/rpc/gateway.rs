@@ -11,43 +11,43 @@ use tokio::time::Instant;
 
 use super::handler::{Answer, Origin};
 use super::message::{self, request};
-use crate::types::{Budget, Result, Room};
+use crate::types::{Budget, MemoryPermit, Result};
 
-/// What there is to know of a plain call beside its request.
+/// The context of a public RPC.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// When it must be answered.
+    /// The deadline for the response.
     pub deadline: Instant,
-    /// Whether the caller has said so, rather than we for him.
+    /// Whether the caller set the deadline explicitly.
     pub said: bool,
-    /// What it takes of the budget of all plain calls: the request is in it already, the answer is to be.
-    pub room: Arc<Room>,
-    /// Who calls.
+    /// The call's reservation in the memory quota for public RPCs. It covers the request, but not yet the response.
+    pub room: Arc<MemoryPermit>,
+    /// The caller's identity.
     pub origin: Origin,
 }
 
 impl Call {
-    /// How long until it must be answered.
+    /// The time remaining until the deadline.
     pub fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
-/// The answer to a plain call, later.
+/// The response future of a public RPC.
 pub type Reply<T> = BoxFuture<'static, Result<T>>;
 
-/// Answers plain calls. Each future is dropped when its caller has gone, so it must be safe to drop at any await;
-/// a stream is not asked for more than the caller takes.
-pub trait Front: CoordinationFront + QueuesFront {
-    /// Whether the node serves, now and as it changes.
+/// Serves public RPCs. Futures must be cancel-safe, because they are dropped when the caller disconnects. Streams are
+/// polled only as fast as the caller reads.
+pub trait Gateway: CoordinationGateway + QueuesGateway {
+    /// Watches whether the node is serving.
     fn serves(&self) -> watch::Receiver<bool>;
 
-    /// The same for whether some partition serves through it.
+    /// Watches whether at least one partition is available through the node.
     fn serves_some(&self) -> watch::Receiver<bool> {
         self.serves()
     }
 
-    /// The bytes that all plain calls together may hold.
+    /// The memory quota shared by all public RPCs.
     fn budget(&self) -> Budget;
 
     /// The value of a key.
@@ -67,11 +67,10 @@ pub trait Front: CoordinationFront + QueuesFront {
         call: Call,
     ) -> Reply<message::GetManyResponse>;
 
-    /// Makes many changes.
+    /// Applies a batch of changes.
     fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse>;
 
-    /// All keys of a range, in order. A deadline that was said is that of the whole; otherwise each page has as
-    /// long.
+    /// Streams a range in key order. An explicit deadline covers the whole scan; the default timeout applies per page.
     fn scan(
         &self,
         request: message::ScanRequest,
@@ -102,12 +101,12 @@ pub trait Front: CoordinationFront + QueuesFront {
     /// The node's status and the members.
     fn status(&self, call: Call) -> Reply<message::GetStatusResponse>;
 
-    /// What is asked of the cluster as a whole, as over a link.
+    /// Handles a cluster-level request as if it had arrived over a link.
     fn ask(&self, request: request::Body, call: Call) -> Answer;
 }
 
-/// Answers the calls of the `Coordination` service, on the same terms as [`Front`].
-pub trait CoordinationFront: Send + Sync + 'static {
+/// Serves the `Coordination` service, with the same contract as [`Gateway`].
+pub trait CoordinationGateway: Send + Sync + 'static {
     /// Streams changes.
     fn watch(
         &self,
@@ -167,8 +166,8 @@ pub trait CoordinationFront: Send + Sync + 'static {
     fn lock(&self, request: message::LockRequest, call: Call) -> Reply<message::LockResponse>;
 }
 
-/// Answers the calls of the `Queues` service, on the same terms as [`Front`].
-pub trait QueuesFront: Send + Sync + 'static {
+/// Serves the `Queues` service, with the same contract as [`Gateway`].
+pub trait QueuesGateway: Send + Sync + 'static {
     /// Adds a job.
     fn enqueue(
         &self,

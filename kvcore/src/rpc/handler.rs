@@ -14,30 +14,29 @@ use super::message::{reply, request};
 use crate::types::access::Principal;
 use crate::types::{ClusterId, Error, Kind, NodeId, Owner, Result, os};
 
-/// What the process on the other side of a link said about itself.
+/// The peer of a link, as stated in its handshake.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Caller {
-    /// Its identity, or nothing for a client.
+    /// Its node id; `None` for a client.
     pub node: Option<NodeId>,
-    /// Where it can be dialed, or nothing for a client.
+    /// Its advertised address; `None` for a client.
     pub address: Option<String>,
-    /// The cluster it belongs to, or nothing if it has not joined one yet (or is a client that takes
-    /// any).
+    /// Its cluster; `None` if it has not joined one yet, or is a client that accepts any.
     pub cluster: Option<ClusterId>,
     /// Whether the link is for snapshots only.
     pub bulk: bool,
-    /// What the transport has verified. The other fields are only claims.
+    /// The identity verified by the transport. The other fields are only claims.
     pub origin: Origin,
 }
 
-/// Who a request comes from.
+/// The source of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Origin {
     /// The verified identity.
     pub principal: Principal,
     /// The source address of an accepted connection.
     pub ip: Option<IpAddr>,
-    /// Whose share of the limits its requests use.
+    /// The owner whose share of the limits is charged.
     pub owner: Owner,
     /// The principal's name, if it is a user.
     pub user: Option<Arc<str>>,
@@ -67,23 +66,22 @@ impl Origin {
     }
 }
 
-/// A reply that is being made.
+/// A reply future.
 pub type Answer = BoxFuture<'static, Result<reply::Body>>;
 
 /// Answers the requests that arrive over all links of a process.
 pub trait Handler: Send + Sync + 'static {
-    /// Takes one request.
+    /// Handles one request.
     ///
-    /// Called in the order of arrival, on the task that reads the link: what happens before the
-    /// future is returned must not block, and it decides the order. The future runs beside those of
-    /// other requests. It is dropped when `timeout` (how long the caller waits) is over or the link
-    /// is lost, so it must be safe to drop at any await. A panic is answered with `Internal`.
+    /// Called in arrival order on the link's reader task, so work done before returning is ordered and must not block.
+    /// The futures run concurrently. They must be cancel-safe: each is dropped when the caller's `timeout` expires or
+    /// the link is lost. A panic becomes an `Internal` error.
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer;
 
-    /// Decides whether a connection may stay, given what the transport found. Requests are still checked one by one.
+    /// Accepts or rejects the principal that the transport found. Each request is still authorized separately.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason for the rejection.
     fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
         Ok(Origin { principal: principal?, ip, ..Origin::default() })
     }
@@ -93,13 +91,13 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// Notes that admission control rejected a request.
+    /// Records that admission control rejected a request.
     fn count_rejection(&self) {}
 
     /// Passes a request on to a node that the caller has no link to. Called in order, like [`handle`](Handler::handle).
     ///
     /// # Errors
-    /// Why it was not passed on.
+    /// The reason why it was not relayed.
     fn relay(
         &self,
         _caller: &Caller,
@@ -111,8 +109,8 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
-/// Has the handler answer, held to the timeout, with a panic made into an error.
-pub(super) fn answer(
+/// Runs the handler with a timeout, and converts a panic into an error.
+pub(super) fn run_handler(
     handler: &dyn Handler,
     caller: &Arc<Caller>,
     request: request::Body,
@@ -121,8 +119,8 @@ pub(super) fn answer(
     let started =
         std::panic::catch_unwind(AssertUnwindSafe(|| handler.handle(caller, request, timeout)));
     async move {
-        let answer = AssertUnwindSafe(started.map_err(|_| panicked())?).catch_unwind();
-        match tokio::time::timeout(timeout, answer).await {
+        let future = AssertUnwindSafe(started.map_err(|_| panicked())?).catch_unwind();
+        match tokio::time::timeout(timeout, future).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(panicked()),
             Err(_) => Err(Error::new(Kind::Timeout, "timed out handling the request")

@@ -35,7 +35,7 @@ const PAGE: [(&str, &str, &str); 3] = [
 /// The page may load only its own files, and no inline script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'";
 
-/// What the listener reports on.
+/// The source of the probes, metrics and status.
 pub trait Monitored: Send + Sync + 'static {
     /// Whether the node is starting or running.
     fn is_live(&self) -> bool;

@@ -12,5 +12,5 @@ mod wire {
     include!(concat!(env!("OUT_DIR"), "/distkv.v1.rs"));
 }
 
-/// The same as descriptors, for those who ask what there is to be called.
+/// The encoded file descriptor set, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -31,7 +31,7 @@
 //!
 //! - `link` implements one link, `grpc` the transport, and `pool` all links of a process. Of these
 //!   three, each imports only those before it.
-//! - `handler` is the interface for requests over links, and `gateway` ([`Front`]) that for public
+//! - `handler` is the interface for requests over links, and `gateway` ([`Gateway`]) that for public
 //!   RPCs.
 //! - [`message`] and [`convert`] define the wire format, and `operation` describes each request.
 //! - `cluster_time` estimates the members' clocks and the partitions' log times.
@@ -58,7 +58,7 @@ mod when_woken;
 
 pub use accepted::Accepted;
 pub use cluster_time::ClusterTime;
-pub use gateway::{Call, CoordinationFront, Front, QueuesFront, Reply};
+pub use gateway::{Call, CoordinationGateway, Gateway, QueuesGateway, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};
@@ -66,3 +66,8 @@ pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;
 pub use security::{Certificates, HostKey, HostKeys, Security};
+
+// Released names.
+pub use self::{
+    CoordinationGateway as CoordinationFront, Gateway as Front, QueuesGateway as QueuesFront,
+};

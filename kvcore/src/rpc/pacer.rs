@@ -79,17 +79,17 @@ impl Drop for InFlight {
 }
 
 impl InFlight {
-    /// Records the latency. That of a failure would say nothing about the distance.
+    /// Records the latency. Failures are not sampled, because they do not reflect the network delay.
     pub(crate) fn succeeded(self) {
         let (mut state, now) = (self.pacer.0.lock(), Instant::now());
         let latency = now - self.sent;
         state.samples = SAMPLES.min(state.samples + 1);
         state.mean = (state.mean * (state.samples - 1) + latency) / state.samples;
         let (earlier, period) = match state.period {
-            Some((start, least)) if now < start + PERIOD => {
-                (state.minimum, (start, least.min(latency)))
+            Some((start, minimum)) if now < start + PERIOD => {
+                (state.minimum, (start, minimum.min(latency)))
             }
-            Some((start, least)) if now < start + 2 * PERIOD => (least, (now, latency)),
+            Some((start, minimum)) if now < start + 2 * PERIOD => (minimum, (now, latency)),
             _ => (latency, (now, latency)),
         };
         (state.minimum, state.period) = (earlier.min(latency), Some(period));
@@ -121,21 +121,18 @@ mod tests {
             (&[40, 80, 90, 70], None),
             (&[1, 40, 40, 40, 40, 40], None),
         ] {
-            assert_eq!(
-                interval_after(&Pacer::default(), latencies).await,
-                interval,
-                "{latencies:?}"
-            );
+            let actual = interval_after(&Pacer::default(), latencies).await;
+            assert_eq!(actual, interval, "{latencies:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_follows_a_change_of_distance() {
+    async fn adapts_to_a_latency_change() {
         let pacer = Pacer::default();
         assert_eq!(interval_after(&pacer, &[1; 10]).await, None);
         assert_eq!(interval_after(&pacer, &[80; 260]).await, Some(10));
         drop(pacer.begin());
-        assert_eq!(interval_after(&pacer, &[80]).await, Some(10), "a refusal is no sample");
+        assert_eq!(interval_after(&pacer, &[80]).await, Some(10), "a failure is not sampled");
         assert_eq!(interval_after(&pacer, &[1]).await, None);
     }
 

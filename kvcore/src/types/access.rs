@@ -1,4 +1,4 @@
-//! The vocabulary of access control: who calls, what a role grants, and how an administrator changes that.
+//! Access control types: principals, roles, grants and changes to them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
-use super::error::{Error, Kind, Result};
+use super::error::{Error, Result};
 
 /// The built-in administrator.
 pub const ROOT_USER: &str = "root";
@@ -19,10 +19,10 @@ pub const ADMIN_ROLE: &str = "admin";
 /// Users with a role of this name may take backups. An administrator creates it like any other role.
 pub const BACKUP_ROLE: &str = "distkv:backup";
 
-/// What the transport has established about a caller.
+/// The caller's identity, as authenticated by the transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Principal {
-    /// Nothing. Every request is refused.
+    /// Unauthenticated. Every request is refused.
     #[default]
     Anonymous,
     /// The node's own process, or a plaintext connection to a node that allows those. No restrictions apply.
@@ -80,14 +80,11 @@ pub fn check_name(name: &str) -> Result<()> {
     {
         return Ok(());
     }
-    Err(Error::new(
-        Kind::InvalidArgument,
-        "a name must have 1 to 64 ASCII letters, digits and -_.@:",
-    )
-    .with("name", name.escape_debug().take(20).collect::<String>()))
+    Err(Error::invalid_argument("a name must have 1 to 64 ASCII letters, digits and -_.@:")
+        .with("name", name.escape_debug().take(20).collect::<String>()))
 }
 
-/// What a grant allows on its keys. Parses from and prints as `read`, `write` or `readwrite`.
+/// The operations that a grant allows. Parses from and prints as `read`, `write` or `readwrite`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Permission {
@@ -115,7 +112,7 @@ impl FromStr for Permission {
     fn from_str(text: &str) -> Result<Permission> {
         let all = [Permission::Read, Permission::Write, Permission::ReadWrite];
         all.into_iter().find(|known| known.to_string() == text).ok_or_else(|| {
-            Error::new(Kind::InvalidArgument, "unknown permission; use read, write or readwrite")
+            Error::invalid_argument("unknown permission; use read, write or readwrite")
                 .with("permission", text.escape_debug())
         })
     }
@@ -178,7 +175,7 @@ pub struct UserInfo {
 pub struct RoleInfo {
     /// Its name.
     pub name: String,
-    /// What it allows.
+    /// Its grants.
     pub grants: Vec<Grant>,
 }
 
@@ -188,6 +185,6 @@ pub struct RoleInfo {
 pub struct Grant {
     /// The prefix; empty for all keys.
     pub prefix: Vec<u8>,
-    /// What is allowed.
+    /// The allowed operations.
     pub permission: Permission,
 }

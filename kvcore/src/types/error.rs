@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use super::ids::Revision;
+use super::value::Revision;
 
 /// A result with distkv's error.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -84,7 +84,7 @@ kinds! {
 }
 
 impl Kind {
-    /// The kind's code, fixed for ever; 0 means success.
+    /// The kind's stable code; 0 means success.
     pub fn code(self) -> u32 {
         self as u32
     }
@@ -141,12 +141,17 @@ impl Error {
         Error::new(Kind::Internal, message)
     }
 
-    /// The refusal of a node that is starting, stopped or no longer a member.
+    /// An `InvalidArgument` error.
+    pub(crate) fn invalid_argument(message: impl Into<String>) -> Error {
+        Error::new(Kind::InvalidArgument, message)
+    }
+
+    /// The error from a node that is starting, stopped or no longer a member.
     pub(crate) fn not_serving(cause: &str) -> Error {
         Error::new(Kind::Unavailable, format!("the node is not serving: {cause}"))
     }
 
-    /// Whether this is such a refusal, possibly of another node.
+    /// Whether this is a `not_serving` error, possibly from another node.
     pub(crate) fn is_not_serving(&self) -> bool {
         self.kind() == Kind::Unavailable && self.message().contains("the node is not serving")
     }
@@ -161,7 +166,7 @@ impl Error {
         )
     }
 
-    /// The refusal of an operation that has waited too long for a transaction.
+    /// The error for an operation that has waited too long for a transaction.
     pub(crate) fn locked() -> Error {
         Error::new(
             Kind::Unavailable,
@@ -170,7 +175,7 @@ impl Error {
         .blocked()
     }
 
-    /// The refusal by a partition whose keys belong to its children now.
+    /// The error from a partition that is sealed for a split.
     pub(crate) fn sealed() -> Error {
         Error::new(Kind::Unavailable, "the partition is being split; retry")
     }
@@ -239,7 +244,7 @@ impl Error {
     /// Clears the log time: an earlier attempt may have been applied, so the command must keep its
     /// deadline.
     #[must_use]
-    pub fn undated(mut self) -> Error {
+    pub fn without_log_time(mut self) -> Error {
         self.0.log_time_ms = None;
         self
     }
@@ -251,7 +256,7 @@ impl Error {
         self
     }
 
-    /// Marks the error as the answer of a working leader that had to wait for a transaction or another partition.
+    /// Marks the error as coming from a healthy leader that had to wait for a transaction or another partition.
     #[must_use]
     pub(crate) fn blocked(mut self) -> Error {
         self.0.blocked = true;
@@ -272,7 +277,7 @@ impl Error {
 
     /// Copies the error. Its source becomes part of the copy's message.
     #[must_use]
-    pub fn again(&self) -> Error {
+    pub fn duplicate(&self) -> Error {
         let mut error = Error::new(self.0.kind, self.to_string());
         error.0.revision = self.0.revision;
         error.0.failed_check = self.0.failed_check;
@@ -373,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_dense_and_read_back() {
+    fn codes_are_dense_and_round_trip() {
         for (at, kind) in Kind::ALL.iter().enumerate() {
             assert_eq!(kind.code() as usize, at + 1);
             assert_eq!(Kind::from_code(kind.code()), Some(*kind));
@@ -393,8 +398,7 @@ mod tests {
 
     #[test]
     fn a_message_ends_with_its_pairs() {
-        let error =
-            Error::new(Kind::InvalidArgument, "address does not parse").with("value", "x:y");
+        let error = Error::invalid_argument("address does not parse").with("value", "x:y");
         assert_eq!(error.to_string(), "address does not parse value=`x:y`");
         assert_eq!(format!("{error:?}"), "InvalidArgument: address does not parse value=`x:y`");
     }
@@ -407,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_told_from_other_failures() {
+    fn only_a_full_disk_maps_to_storage_full() {
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
         assert_eq!(Error::from(full).kind(), Kind::StorageFull);
         let other = std::io::Error::from(std::io::ErrorKind::PermissionDenied);

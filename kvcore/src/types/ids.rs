@@ -5,8 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::error::{Error, Kind};
+use super::error::Error;
 use super::limits::PARTITION_IDS;
+pub use super::value::Revision;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $show:literal) => {
@@ -63,10 +64,6 @@ id!(
     "{:016x}"
 );
 
-/// Per-partition counter that grows with each applied mutation. An absent key has revision 0; revisions
-/// compare only within a partition. A key's revisions keep growing when its partition splits.
-pub type Revision = u64;
-
 macro_rules! parse_hex {
     ($name:ident, $inner:ty, $what:literal) => {
         impl FromStr for $name {
@@ -74,7 +71,7 @@ macro_rules! parse_hex {
 
             fn from_str(text: &str) -> Result<Self, Error> {
                 <$inner>::from_str_radix(text, 16).map($name).map_err(|_| {
-                    Error::new(Kind::InvalidArgument, concat!($what, " is not hexadecimal"))
+                    Error::invalid_argument(concat!($what, " is not hexadecimal"))
                         .with("value", text)
                 })
             }
@@ -105,7 +102,7 @@ impl GroupId {
         }
     }
 
-    /// The group with that number, if there can be one.
+    /// The group with that number, if the number is valid.
     pub fn from_number(number: u32) -> Option<GroupId> {
         if number == Self::METADATA {
             return Some(GroupId::Metadata);
@@ -127,9 +124,10 @@ impl fmt::Display for GroupId {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
-    fn hexadecimal_ids_read_back_what_they_show() {
+    fn hexadecimal_ids_round_trip() {
         let node = NodeId(0x00ab_cdef_0123_4567);
         assert_eq!(node.to_string(), "00abcdef01234567");
         assert_eq!(node.to_string().parse::<NodeId>().unwrap(), node);
@@ -138,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_known_by_its_number() {
+    fn group_numbers_round_trip() {
         for group in [GroupId::Metadata, GroupId::Partition(PartitionId(16_383))] {
             assert_eq!(GroupId::from_number(group.number()), Some(group));
         }

@@ -1,6 +1,6 @@
 //! Feature levels: which stored formats and messages a cluster may use.
 //!
-//! A cluster stays at its level while nodes are upgraded, so each can be rolled back. Finalizing raises the level for good.
+//! A cluster stays at its level while nodes are upgraded, so each can be rolled back. Finalizing raises the level permanently.
 
 use super::error::{Error, Kind, Result};
 
@@ -55,7 +55,7 @@ pub const SUPPORTED: FeatureLevel = AUTO_PLACEMENT;
 /// Checks that a cluster at level `current` may use a feature.
 ///
 /// # Errors
-/// `Unsupported`, with the way to finalize.
+/// `Unsupported`, with instructions for finalizing.
 pub fn require(current: FeatureLevel, needed: FeatureLevel, feature: &str) -> Result<()> {
     if current >= needed {
         return Ok(());
@@ -69,12 +69,14 @@ pub fn require(current: FeatureLevel, needed: FeatureLevel, feature: &str) -> Re
     ))
 }
 
-/// Whether an error, possibly of another node, is that of [`require`].
+/// Whether an error, possibly from another node, comes from [`require`]. Matches the text, because released nodes send
+/// nothing else to distinguish it from an unknown request. Clients of 0.2.0 match it too, so it must not change.
 pub(crate) fn is_too_low(error: &Error) -> bool {
     error.kind() == Kind::Unsupported && error.message().contains("needs feature level")
 }
 
-/// Adds the remedy to the first release's refusal of an unknown operation.
+/// Replaces the error that a first-release node returns for an unknown operation with advice to upgrade. Matches the
+/// text, because that release sends only the generic `Unsupported` code with it.
 pub(crate) fn advise_upgrade(error: Error) -> Error {
     if error.kind() != Kind::Unsupported || !error.message().contains("is not known here") {
         return error;

@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::command::Change;
 use super::error::{Error, Kind, Result};
-use super::expiry::{Expiry, check_ttl};
-use super::transaction::{Check, Part};
-use super::watch::Filter;
 
 /// Maximum key size in bytes. A key has at least one byte.
 pub const KEY_BYTES: usize = 16 * 1024;
@@ -105,12 +101,12 @@ impl Limits {
             ("value_bytes", self.value_bytes, VALUE_BYTES),
             ("inflight_bytes", self.inflight_bytes, INFLIGHT_BYTES),
         ];
-        for (name, value, most) in all {
-            if value == 0 || value > most {
-                return Err(Error::new(Kind::InvalidArgument, "limit out of range")
+        for (name, value, max) in all {
+            if value == 0 || value > max {
+                return Err(Error::invalid_argument("limit out of range")
                     .with("limit", name)
                     .with("value", value)
-                    .with("most", most));
+                    .with("most", max));
             }
         }
         Ok(())
@@ -122,7 +118,7 @@ impl Limits {
     /// `InvalidArgument` for an empty key, `TooLarge` for one above the limit.
     pub fn check_key(&self, key: &[u8]) -> Result<()> {
         if key.is_empty() {
-            return Err(Error::new(Kind::InvalidArgument, "key is empty")
+            return Err(Error::invalid_argument("key is empty")
                 .with("least", "1 byte")
                 .with("most", self.key_bytes));
         }
@@ -135,31 +131,6 @@ impl Limits {
     /// `TooLarge` for one above the limit.
     pub fn check_value(&self, value: &[u8]) -> Result<()> {
         too_large("value is too large", value.len(), self.value_bytes)
-    }
-
-    /// Checks the changes of a batch.
-    ///
-    /// # Errors
-    /// As [`check_key`](Limits::check_key) and [`check_value`](Limits::check_value) for each; `TooLarge` for
-    /// more than `BATCH_OPERATIONS` of them or more than `BATCH_BYTES` in all.
-    pub fn check_changes(&self, changes: &[Change]) -> Result<()> {
-        self.check_any_changes(changes)
-    }
-
-    /// The same for changes that may borrow their keys and values.
-    pub(crate) fn check_any_changes<B: AsRef<[u8]>>(&self, changes: &[Change<B>]) -> Result<()> {
-        if changes.len() > BATCH_OPERATIONS {
-            return Err(Error::new(Kind::TooLarge, "batch has too many operations")
-                .with("operations", changes.len())
-                .with("limit", BATCH_OPERATIONS));
-        }
-        for change in changes {
-            self.check_key(change.key().as_ref())?;
-            if let Change::Put { value, .. } = change {
-                self.check_value(value.as_ref())?;
-            }
-        }
-        too_large("batch is too large", changes.iter().map(Change::weight).sum(), BATCH_BYTES)
     }
 
     /// Checks the keys of one call.
@@ -180,46 +151,10 @@ impl Limits {
         too_large("prefix is too large", prefix.len(), self.key_bytes)
     }
 
-    /// Checks the key or prefix of a watch.
-    pub(crate) fn check_filter(&self, filter: &Filter) -> Result<()> {
-        if filter.exact { self.check_key(&filter.key) } else { self.check_prefix(&filter.key) }
-    }
-
     /// Checks the bounds of a range. The bound just after a key has one byte more than the key.
     pub(crate) fn check_range(&self, start: &[u8], end: Option<&[u8]>) -> Result<()> {
         let bytes = start.len().max(end.map_or(0, <[u8]>::len));
         too_large("range bound is too large", bytes, self.key_bytes + 1)
-    }
-
-    /// Checks the keys, values, counts and total size of a transaction.
-    pub(crate) fn check_transaction(&self, part: &Part) -> Result<()> {
-        let mut ranges = 0;
-        for (_, check) in &part.checks {
-            match check {
-                Check::Revision { key, .. } => self.check_key(key)?,
-                Check::Range { start, end } => {
-                    self.check_range(start, end.as_deref())?;
-                    ranges += 1;
-                }
-            }
-        }
-        check_transaction_ranges(ranges)?;
-        check_transaction_reads(part.checks.len() - ranges, 0)?;
-        check_transaction_writes(part.writes.len(), part.weight())?;
-        for (index, expiry) in part.expiries.iter().enumerate() {
-            check_expiry(expiry, matches!(part.writes.get(index), Some(Change::Put { .. })))?;
-        }
-        self.check_changes(&part.writes)
-    }
-}
-
-/// Checks the expiry of a put, or else of a delete.
-pub(crate) fn check_expiry(expiry: Expiry, put: bool) -> Result<()> {
-    match expiry {
-        Expiry::Never => Ok(()),
-        _ if !put => Err(Error::new(Kind::InvalidArgument, "only a put can have a ttl or a lease")),
-        Expiry::After(ttl) | Expiry::KeepOr(ttl) => check_ttl(ttl),
-        Expiry::Lease(_) | Expiry::Keep => Ok(()),
     }
 }
 
@@ -236,8 +171,8 @@ pub(crate) fn check_transaction_ranges(ranges: usize) -> Result<()> {
 
 /// Checks the size of a transaction's range checks, summed over all partitions.
 pub(crate) fn check_transaction_range_bytes(bytes: usize) -> Result<()> {
-    let what = "transaction's ranges are too large for the number of partitions; use fewer or shorter ones";
-    too_large(what, bytes, TRANSACTION_RANGE_BYTES)
+    let message = "transaction's ranges are too large for the number of partitions; use fewer or shorter ones";
+    too_large(message, bytes, TRANSACTION_RANGE_BYTES)
 }
 
 /// Checks how many writes a transaction has, and its size.
@@ -246,16 +181,16 @@ pub(crate) fn check_transaction_writes(writes: usize, bytes: usize) -> Result<()
     too_large("transaction is too large; split it", bytes, BATCH_BYTES)
 }
 
-fn too_many(what: &'static str, count: usize, limit: usize) -> Result<()> {
+fn too_many(message: &'static str, count: usize, limit: usize) -> Result<()> {
     if count > limit {
-        return Err(Error::new(Kind::TooLarge, what).with("count", count).with("limit", limit));
+        return Err(Error::new(Kind::TooLarge, message).with("count", count).with("limit", limit));
     }
     Ok(())
 }
 
-fn too_large(what: &'static str, bytes: usize, limit: usize) -> Result<()> {
+pub(super) fn too_large(message: &'static str, bytes: usize, limit: usize) -> Result<()> {
     if bytes > limit {
-        return Err(Error::new(Kind::TooLarge, what).with("bytes", bytes).with("limit", limit));
+        return Err(Error::new(Kind::TooLarge, message).with("bytes", bytes).with("limit", limit));
     }
     Ok(())
 }
@@ -265,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_and_values_are_held_to_their_limits() {
+    fn key_and_value_limits_are_enforced() {
         let limits = Limits::default();
         assert!(limits.check_key(&vec![0; KEY_BYTES]).is_ok());
         assert_eq!(limits.check_key(b"").unwrap_err().kind(), Kind::InvalidArgument);
@@ -280,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_only_go_down() {
+    fn limits_can_only_be_lowered() {
         let limits = Limits { key_bytes: KEY_BYTES + 1, ..Limits::default() };
         assert_eq!(limits.validate().unwrap_err().kind(), Kind::InvalidArgument);
         assert!(Limits { key_bytes: 64, ..Limits::default() }.validate().is_ok());

@@ -11,63 +11,63 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::types::os::{allocate, inherit_owner, private_file};
-use crate::types::{Bug, planted};
+use crate::types::{Bug, injected};
 
-/// What the operating system counts a file's blocks in, in bytes.
+/// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
-/// Zeroes are written in portions of at most this many bytes. Linux sizes the page cache's folios by the write, and each later
-/// append and sync goes through all blocks of its folio.
-const PORTION: usize = 64 << 10;
+/// The maximum size of a write of zeroes. Linux sizes page cache folios by the write, and each later append and sync
+/// visits all blocks of its folio.
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// A file system. Thread-safe; names are durable only after [`Disk::sync_dir`].
+/// A file system. Thread-safe; directory entries are durable only after [`Disk::sync_dir`].
 pub trait Disk: Send + Sync + fmt::Debug {
-    /// Creates the directory and its parents, unless they are there.
+    /// Creates the directory and its parents if they are missing.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// The names of the files in the directory, in no order. Names that are not UTF-8 are left out.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Creates the file, empty; a file of that name is emptied.
+    /// Creates or truncates a file.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a file for reading alone.
+    /// Opens a file read-only.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives the file another name; open handles stay good.
+    /// Renames a file; open handles stay valid.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes the file; open handles stay good.
+    /// Removes the file; open handles stay valid.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in the directory durable.
+    /// Makes the directory entries durable.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 }
 
@@ -76,33 +76,31 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Fills the buffer from `offset`, in bytes.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the file ends before; else what the file system says.
+    /// `UnexpectedEof` when the file is too short, or any other I/O error.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Writes all of it at `offset`, in bytes, growing the file when need be.
+    /// Writes all bytes at `offset`, extending the file if needed.
     ///
     /// # Errors
-    /// What the file system says; part of it may have been written.
+    /// Any I/O error; the write may be partial.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Sees to it that the file has at least `size` bytes, and that writing to any of them needs no
-    /// more room on the disk. What is in it stays; what it grows by is zeroes.
+    /// Allocates disk space for the first `size` bytes. Keeps the contents, and extends the file with zeroes.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room; else what the file system says. Part of the room may have
-    /// been taken.
+    /// `StorageFull`, or any other I/O error; the allocation may be partial.
     fn allocate(&self, size: u64) -> io::Result<()>;
 
-    /// Makes what was written durable.
+    /// Makes earlier writes durable.
     ///
     /// # Errors
-    /// What the file system says. Which of the writes are lost is then unknown for ever.
+    /// Any I/O error. It is then impossible to know which writes were lost.
     fn sync_data(&self) -> io::Result<()>;
 
     /// The file's size in bytes.
     ///
     /// # Errors
-    /// What the file system says.
+    /// Any I/O error.
     fn size(&self) -> io::Result<u64>;
 }
 
@@ -169,16 +167,16 @@ impl DiskFile for File {
     }
 
     fn allocate(&self, size: u64) -> io::Result<()> {
-        let known = self.metadata()?;
-        if known.len() >= size && known.blocks().saturating_mul(BLOCK_BYTES) >= size {
-            // Some file systems want free space even to be told to allocate what is allocated.
+        let metadata = self.metadata()?;
+        if metadata.len() >= size && metadata.blocks().saturating_mul(BLOCK_BYTES) >= size {
+            // Some file systems need free space even for a redundant allocation.
             return Ok(());
         }
-        if allocate(self, size)? { Ok(()) } else { fill(self, known.len(), size) }
+        if allocate(self, size)? { Ok(()) } else { zero_fill(self, metadata.len(), size) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if planted(Bug::SkippedSync) {
+        if injected(Bug::SkippedSync) {
             return Ok(());
         }
         File::sync_data(self)
@@ -189,20 +187,17 @@ impl DiskFile for File {
     }
 }
 
-/// Writes zeroes from `offset` up to `end`: how room is taken where the file system cannot be asked
-/// for it, and how a file is made that is fast to sync into.
-///
-/// # Errors
-/// What the file system says; some may have been written.
-pub(super) fn fill(file: &dyn DiskFile, offset: u64, end: u64) -> io::Result<()> {
+/// Writes zeroes to `offset..end`, to allocate space without file system support or to make later syncs fast.
+/// An error may leave a partial write.
+pub(super) fn zero_fill(file: &dyn DiskFile, offset: u64, end: u64) -> io::Result<()> {
     // Written here rather than allocated as zeroes: the kernel copies slowly from untouched pages. A static array would
     // add its size to the library.
     let mut zeroes =
-        std::hint::black_box(vec![1; end.saturating_sub(offset).min(PORTION as u64) as usize]);
+        std::hint::black_box(vec![1; end.saturating_sub(offset).min(CHUNK_BYTES as u64) as usize]);
     zeroes.fill(0);
     let mut at = offset;
     while at < end {
-        let length = (end - at).min(PORTION as u64);
+        let length = (end - at).min(CHUNK_BYTES as u64);
         file.write_all_at(zeroes.get(..length as usize).unwrap_or_default(), at)?;
         at += length;
     }
@@ -214,41 +209,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_allocated_is_there_and_what_was_there_stays() {
+    fn allocation_reserves_space_and_keeps_the_contents() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let file = RealDisk.create(&path).unwrap();
         file.write_all_at(b"before", 0).unwrap();
         for size in [100_000, 50_000, 100_000, 3 << 20] {
             file.allocate(size).unwrap();
-            let known = std::fs::metadata(&path).unwrap();
-            assert!(known.len() >= size && known.blocks() * BLOCK_BYTES >= size, "{known:?}");
+            let metadata = std::fs::metadata(&path).unwrap();
+            assert!(
+                metadata.len() >= size && metadata.blocks() * BLOCK_BYTES >= size,
+                "{metadata:?}"
+            );
             let mut start = [9; 8];
             file.read_exact_at(&mut start, 0).unwrap();
             assert_eq!(&start, b"before\0\0");
         }
-        // A file with a hole in it has its size, but not the room.
+        // A sparse file has the size, but not the blocks.
         let sparse = RealDisk.create(&dir.path().join("sparse")).unwrap();
         sparse.write_all_at(b"end", 1 << 20).unwrap();
         sparse.allocate(1 << 20).unwrap();
-        let known = std::fs::metadata(dir.path().join("sparse")).unwrap();
-        assert!(known.blocks() * BLOCK_BYTES >= 1 << 20);
+        let metadata = std::fs::metadata(dir.path().join("sparse")).unwrap();
+        assert!(metadata.blocks() * BLOCK_BYTES >= 1 << 20);
     }
 
     #[test]
-    fn filling_begins_where_it_is_told_to() {
+    fn zero_fill_starts_at_the_offset() {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk.create(&dir.path().join("file")).unwrap();
         file.write_all_at(b"before", 0).unwrap();
-        fill(&*file, 6, 2 * PORTION as u64 + 17).unwrap();
-        assert_eq!(file.size().unwrap(), 2 * PORTION as u64 + 17);
+        zero_fill(&*file, 6, 2 * CHUNK_BYTES as u64 + 17).unwrap();
+        assert_eq!(file.size().unwrap(), 2 * CHUNK_BYTES as u64 + 17);
         let mut start = [9; 8];
         file.read_exact_at(&mut start, 0).unwrap();
         assert_eq!(&start, b"before\0\0");
     }
 
     #[test]
-    fn a_file_opened_to_read_cannot_be_written() {
+    fn a_read_only_file_cannot_be_written() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         RealDisk.create(&path).unwrap().write_all_at(b"x", 0).unwrap();

@@ -12,71 +12,47 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::record::{HEADER, Position, Record, Tag};
-use super::usage::{Ledger, Share};
+use super::record::{Extent, HEADER, Location, Position, Record, Tag};
+use super::usage::{GroupUsage, SegmentUsage};
 use crate::types::{Error, Kind, Result};
 
-/// Where a record's bytes are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Place {
-    /// In a batch that is not on disk yet, that many bytes behind its start.
-    Queued { batch: u64, at: u32 },
-    /// On disk, at that offset of the segment.
-    Stored { segment: u64, at: u32 },
-}
-
-/// Where a record is and how long it is, header included.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Home {
-    pub place: Place,
-    pub length: u32,
-}
-
-impl Home {
-    /// The segment, when it is on disk.
-    pub fn segment(self) -> Option<u64> {
-        match self.place {
-            Place::Stored { segment, .. } => Some(segment),
-            Place::Queued { .. } => None,
-        }
-    }
-}
-
-/// What a log remembers beside its entries. One record of each is live at a time.
+/// The kinds of metadata record. A log has at most one live record of each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Mark {
+pub(super) enum MetaRecord {
     Vote,
-    Floor,
+    Purged,
     Committed,
 }
 
-impl Mark {
-    pub const ALL: [Mark; 3] = [Mark::Vote, Mark::Floor, Mark::Committed];
+impl MetaRecord {
+    pub const ALL: [MetaRecord; 3] = [MetaRecord::Vote, MetaRecord::Purged, MetaRecord::Committed];
 }
 
-/// A second copy of an entry, on its way to disk.
+/// A queued rewrite of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Moved {
     pub index: u64,
-    /// Where the first copy is; if it is no longer there, the second is of no account.
-    pub from: Home,
-    pub to: Home,
+    /// The original. The copy is ignored if the entry is no longer there.
+    pub from: Extent,
+    pub to: Extent,
 }
 
-/// What an operation changes in memory once its batch is on disk.
+/// An operation's in-memory update, applied once its batch is durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// Nothing.
     None,
-    /// Nothing, but earlier records became garbage.
+    /// Earlier records became garbage.
     Released,
-    /// The same, and the log is gone.
+    /// The log was removed, and its records became garbage.
     Removed,
-    /// These entries have their place.
-    Entries { first: u64, last: u64 },
-    /// This mark has its place, and the one before it became garbage.
-    Mark(Mark, Home),
-    /// These entries have another place.
+    /// These entries are now on disk.
+    Entries {
+        first: u64,
+        last: u64,
+    },
+    /// This metadata record is now on disk, and its predecessor became garbage.
+    MetaRecord(MetaRecord, Extent),
+    /// These entries were relocated.
     Moved(Vec<Moved>),
 }
 
@@ -84,10 +60,10 @@ pub(super) enum Effect {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slot {
     pub term: u64,
-    pub home: Home,
+    pub extent: Extent,
 }
 
-/// What a log says about itself.
+/// The bounds and metadata of a log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct State {
     /// The last position that was purged.
@@ -102,7 +78,7 @@ pub struct State {
 
 /// An entry to be read, and where to get it from.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Wanted {
+pub(super) struct PlannedRead {
     pub position: Position,
     pub source: Source,
 }
@@ -111,10 +87,10 @@ pub(super) struct Wanted {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Source {
     Memory(Record),
-    Disk(Home),
+    Disk(Extent),
 }
 
-/// A group's log, shared between its handles, the writer and the keeper.
+/// A group's log, shared by its handles and the writer and maintenance threads.
 #[derive(Debug)]
 pub(super) struct Group {
     pub tag: Tag,
@@ -132,58 +108,59 @@ impl Group {
     }
 }
 
-/// What is in a group's log.
+/// The in-memory state of a group's log.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    pub state: Marks,
+    pub state: MetaValues,
     purged: Option<Position>,
-    /// The index of the first slot; without meaning when there is none.
+    /// The index of the first slot; undefined when there is none.
     first: u64,
     slots: VecDeque<Slot>,
     /// The newest entries: those of the last `cached.len()` slots.
     cached: VecDeque<Record>,
-    homes: BTreeMap<Mark, Home>,
+    extents: BTreeMap<MetaRecord, Extent>,
     /// Bytes of the slots' records.
-    weight: u64,
-    share: Share,
-    /// The newest entry that turned out not to be readable when it was to be written again.
+    entry_bytes: u64,
+    usage: GroupUsage,
+    /// The newest entry that garbage collection failed to read.
     unreadable: Option<u64>,
     removed: bool,
 }
 
-/// The marks' values, but for the floor, which is a position.
+/// The payloads of the metadata records. The purge position is kept separately.
 #[derive(Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct MetaValues {
     pub vote: Option<Bytes>,
     pub committed: Option<Bytes>,
 }
 
 impl Contents {
-    /// A log that holds nothing, and counts in that ledger.
-    pub fn blank(ledger: Arc<Ledger>) -> Contents {
-        Contents { share: Share::of(ledger), ..Contents::default() }
+    /// An empty log that reports to `totals`.
+    pub fn empty(totals: Arc<SegmentUsage>) -> Contents {
+        Contents { usage: GroupUsage::new(totals), ..Contents::default() }
     }
 
-    /// A log as it was found on disk. The slots follow on from `first`.
+    /// A log recovered from disk. The slots are consecutive from index `first`.
     pub fn recovered(
         purged: Option<Position>,
         first: u64,
         slots: VecDeque<Slot>,
-        state: Marks,
-        homes: BTreeMap<Mark, Home>,
+        state: MetaValues,
+        extents: BTreeMap<MetaRecord, Extent>,
     ) -> Contents {
-        let mut contents = Contents { state, purged, first, slots, homes, ..Contents::default() };
-        contents.weight = contents.slots.iter().map(|slot| u64::from(slot.home.length)).sum();
-        contents.enter(Arc::default());
+        let mut contents = Contents { state, purged, first, slots, extents, ..Contents::default() };
+        contents.entry_bytes =
+            contents.slots.iter().map(|slot| u64::from(slot.extent.length)).sum();
+        contents.attach(Arc::default());
         contents
     }
 
-    /// Counts in that ledger from now on.
-    pub fn enter(&mut self, ledger: Arc<Ledger>) {
-        self.share = Share::of(ledger);
-        self.share.set_entries(self.slots.len());
-        let entries = self.slots.iter().map(|slot| slot.home);
-        self.share.add(entries.chain(self.homes.values().copied()));
+    /// Reports this log's usage to `totals` from now on.
+    pub fn attach(&mut self, totals: Arc<SegmentUsage>) {
+        self.usage = GroupUsage::new(totals);
+        self.usage.set_entries(self.slots.len());
+        let entries = self.slots.iter().map(|slot| slot.extent);
+        self.usage.add(entries.chain(self.extents.values().copied()));
     }
 
     pub fn state(&self) -> State {
@@ -196,8 +173,8 @@ impl Contents {
     }
 
     /// Whether nothing was ever written to it.
-    pub fn is_blank(&self) -> bool {
-        self.slots.is_empty() && self.homes.is_empty() && self.state().committed.is_none()
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty() && self.extents.is_empty() && self.state().committed.is_none()
     }
 
     /// # Errors
@@ -230,9 +207,9 @@ impl Contents {
         self.slots.front().map(|slot| Position { term: slot.term, index: self.first })
     }
 
-    /// The largest index behind which entries of at least `keep` bytes on disk are left.
+    /// The largest index that can be purged while keeping at least `keep` bytes of entries.
     pub fn purgeable(&self, keep: u64) -> Option<u64> {
-        if self.weight < keep {
+        if self.entry_bytes < keep {
             return None;
         }
         let mut kept = 0;
@@ -241,19 +218,19 @@ impl Contents {
         while kept < keep
             && let Some(slot) = newest.next()
         {
-            kept += u64::from(slot.home.length);
+            kept += u64::from(slot.extent.length);
             begin -= 1;
         }
         (begin > self.first).then(|| begin - 1)
     }
 
-    /// Notes that these entries, or some of them, cannot be read.
-    pub fn found_unreadable(&mut self, wanted: &[Wanted]) {
-        let newest = wanted.iter().map(|wanted| wanted.position.index).max();
+    /// Records that at least one of these entries is unreadable.
+    pub fn set_unreadable(&mut self, planned: &[PlannedRead]) {
+        let newest = planned.iter().map(|planned| planned.position.index).max();
         self.unreadable = self.unreadable.max(newest);
     }
 
-    /// How far the log must be purged to be rid of what cannot be read.
+    /// The index to purge up to in order to drop all unreadable entries.
     pub fn unreadable(&self) -> Option<u64> {
         self.unreadable.filter(|index| *index >= self.first && !self.slots.is_empty())
     }
@@ -274,7 +251,7 @@ impl Contents {
         for record in records {
             let index = record.position.index;
             if last.is_some_and(|last| last.checked_add(1) != Some(index)) || index == u64::MAX {
-                return Err(Error::new(Kind::InvalidArgument, "log append is out of sequence")
+                return Err(Error::invalid_argument("log append is out of sequence")
                     .with("index", index)
                     .with("last", last.unwrap_or_default()));
             }
@@ -284,32 +261,29 @@ impl Contents {
     }
 
     /// Adds an entry that follows the last one.
-    pub fn push(&mut self, record: Record, home: Home) {
+    pub fn push(&mut self, record: Record, extent: Extent) {
         if self.slots.is_empty() {
             self.first = record.position.index;
         }
-        self.slots.push_back(Slot { term: record.position.term, home });
+        self.slots.push_back(Slot { term: record.position.term, extent });
         self.cached.push_back(record);
-        self.weight += u64::from(home.length);
-        self.share.set_entries(self.slots.len());
+        self.entry_bytes += u64::from(extent.length);
+        self.usage.set_entries(self.slots.len());
     }
 
-    /// How many entries stay when those behind `last` go.
+    /// The number of entries left by a truncation after `last`.
     ///
     /// # Errors
-    /// `InvalidArgument` when `last` is purged, or another entry stands at its index.
+    /// `InvalidArgument` when `last` is purged or its term does not match.
     pub fn check_truncate(&self, last: Option<Position>) -> Result<usize> {
         let Some(last) = last.filter(|last| Some(*last) != self.purged) else { return Ok(0) };
         if self.last().is_none_or(|end| last.index > end.index) {
             return Ok(self.slots.len());
         }
         if self.slot(last.index).is_none_or(|slot| slot.term != last.term) {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "the truncation point is not in the log",
-            )
-            .with("term", last.term)
-            .with("index", last.index));
+            return Err(Error::invalid_argument("the truncation point is not in the log")
+                .with("term", last.term)
+                .with("index", last.index));
         }
         Ok((last.index - self.first + 1) as usize)
     }
@@ -318,59 +292,59 @@ impl Contents {
     pub fn truncate(&mut self, keep: usize) {
         let dropped = self.slots.split_off(keep.min(self.slots.len()));
         self.cached.truncate(self.cached.len().saturating_sub(dropped.len()));
-        self.bury(dropped);
+        self.release(dropped);
     }
 
-    /// Drops the entries up to and including `upto`, which becomes the floor.
-    pub fn purge(&mut self, upto: Position, home: Home) {
+    /// Drops the entries up to and including `upto`, which becomes the purge position.
+    pub fn purge(&mut self, upto: Position, extent: Extent) {
         let dropped = upto.index.saturating_add(1).saturating_sub(self.first);
         let dropped = usize::try_from(dropped).unwrap_or(usize::MAX).min(self.slots.len());
         let dropped: VecDeque<Slot> = self.slots.drain(..dropped).collect();
         self.first += dropped.len() as u64;
-        self.bury(dropped);
+        self.release(dropped);
         let uncached = self.cached.len().saturating_sub(self.slots.len());
         self.cached.drain(..uncached);
         self.purged = Some(upto);
-        self.rehome(Mark::Floor, home);
+        self.replace_meta(MetaRecord::Purged, extent);
     }
 
-    /// These slots are no longer there.
-    fn bury(&mut self, dropped: VecDeque<Slot>) {
-        let bytes: u64 = dropped.iter().map(|slot| u64::from(slot.home.length)).sum();
-        self.weight = self.weight.saturating_sub(bytes);
-        self.share.set_entries(self.slots.len());
-        self.share.bury(dropped.into_iter().map(|slot| slot.home));
+    /// Accounts for dropped slots.
+    fn release(&mut self, dropped: VecDeque<Slot>) {
+        let bytes: u64 = dropped.iter().map(|slot| u64::from(slot.extent.length)).sum();
+        self.entry_bytes = self.entry_bytes.saturating_sub(bytes);
+        self.usage.set_entries(self.slots.len());
+        self.usage.release(dropped.into_iter().map(|slot| slot.extent));
     }
 
-    /// Forgets everything; no more is taken.
+    /// Clears the log and rejects further operations.
     pub fn remove(&mut self) {
-        self.share.clear();
+        self.usage.clear();
         *self = Contents { removed: true, ..Contents::default() };
     }
 
-    /// A mark has another live record.
-    pub fn rehome(&mut self, mark: Mark, home: Home) {
-        self.share.add([home]);
-        if let Some(before) = self.homes.insert(mark, home) {
-            self.share.bury([before]);
+    /// Replaces the live metadata record of this kind.
+    pub fn replace_meta(&mut self, kind: MetaRecord, extent: Extent) {
+        self.usage.add([extent]);
+        if let Some(before) = self.extents.insert(kind, extent) {
+            self.usage.release([before]);
         }
     }
 
-    /// A mark has another record, which says the same.
-    pub fn move_mark(&mut self, mark: Mark, home: Home) {
-        if let Some(before) = self.homes.insert(mark, home) {
-            self.share.move_out(before);
+    /// Relocates an unchanged metadata record.
+    pub fn move_meta(&mut self, kind: MetaRecord, extent: Extent) {
+        if let Some(before) = self.extents.insert(kind, extent) {
+            self.usage.move_out(before);
         }
-        self.share.add([home]);
+        self.usage.add([extent]);
     }
 
-    /// The batch is on disk, at `base` of the segment.
-    pub fn settle(&mut self, effect: &Effect, batch: u64, segment: u64, base: u32) {
-        let stored = |home: Home| match home.place {
-            Place::Queued { at, .. } => {
-                Home { place: Place::Stored { segment, at: base + at }, ..home }
+    /// Applies an effect after its batch was written at offset `base` of `segment`.
+    pub fn apply_effect(&mut self, effect: &Effect, batch: u64, segment: u64, base: u32) {
+        let stored = |extent: Extent| match extent.location {
+            Location::Queued { at, .. } => {
+                Extent { location: Location::Stored { segment, at: base + at }, ..extent }
             }
-            Place::Stored { .. } => home,
+            Location::Stored { .. } => extent,
         };
         match effect {
             Effect::None | Effect::Released | Effect::Removed => {}
@@ -378,50 +352,49 @@ impl Contents {
                 let from = (*first).max(self.first) - self.first;
                 let end = last.saturating_add(1).min(self.end()).saturating_sub(self.first);
                 let slots = self.slots.iter_mut().take(end as usize).skip(from as usize);
-                self.share.add(slots.filter_map(|slot| {
-                    // An entry that took this one's index since then waits for its own batch.
-                    let its =
-                        matches!(slot.home.place, Place::Queued { batch: b, .. } if b == batch);
-                    its.then(|| {
-                        slot.home = stored(slot.home);
-                        slot.home
+                self.usage.add(slots.filter_map(|slot| {
+                    // A replacement entry at this index waits for its own batch.
+                    let in_batch =
+                        matches!(slot.extent.location, Location::Queued { batch: b, .. } if b == batch);
+                    in_batch.then(|| {
+                        slot.extent = stored(slot.extent);
+                        slot.extent
                     })
                 }));
             }
-            // A committed position is buffered outside the order of the queue, so it takes its
-            // predecessor's place only here.
-            Effect::Mark(Mark::Committed, home) if !self.removed => {
-                self.rehome(Mark::Committed, stored(*home));
+            // A committed position is buffered outside the queue order, so it replaces its predecessor only here.
+            Effect::MetaRecord(MetaRecord::Committed, extent) if !self.removed => {
+                self.replace_meta(MetaRecord::Committed, stored(*extent));
             }
-            Effect::Mark(mark, home) => {
-                if self.homes.get(mark) == Some(home) {
-                    self.rehome(*mark, stored(*home));
+            Effect::MetaRecord(kind, extent) => {
+                if self.extents.get(kind) == Some(extent) {
+                    self.replace_meta(*kind, stored(*extent));
                 }
             }
             Effect::Moved(all) => all.iter().for_each(|moved| {
                 let Some(at) = moved.index.checked_sub(self.first) else { return };
                 let Some(slot) = self.slots.get_mut(at as usize) else { return };
-                if slot.home == moved.from {
-                    self.share.move_out(slot.home);
-                    slot.home = stored(moved.to);
-                    self.share.add([slot.home]);
+                if slot.extent == moved.from {
+                    self.usage.move_out(slot.extent);
+                    slot.extent = stored(moved.to);
+                    self.usage.add([slot.extent]);
                 }
             }),
         }
     }
 
-    /// About what these entries take in memory, in bytes, given what each costs beside its payload.
-    pub fn weight(&self, first: u64, last: u64, overhead: usize) -> usize {
+    /// The approximate memory use of these entries, given the overhead per entry.
+    pub fn entry_bytes(&self, first: u64, last: u64, overhead: usize) -> usize {
         (first..=last)
-            .map(|index| overhead + self.slot(index).map_or(0, |slot| slot.home.length as usize))
+            .map(|index| overhead + self.slot(index).map_or(0, |slot| slot.extent.length as usize))
             .sum()
     }
 
-    /// Drops the entries up to and including that index from memory, as far as they are on disk.
+    /// Evicts cached entries up to and including `through`, if they are on disk.
     pub fn evict(&mut self, through: u64) {
         while let Some(oldest) = self.cached.front() {
             let index = oldest.position.index;
-            let on_disk = self.slot(index).is_some_and(|slot| slot.home.segment().is_some());
+            let on_disk = self.slot(index).is_some_and(|slot| slot.extent.segment().is_some());
             if index > through || !on_disk {
                 return;
             }
@@ -429,71 +402,71 @@ impl Contents {
         }
     }
 
-    /// What to read for the entries of `range` that are there: at least one, then while their
-    /// payloads stay within `limit` bytes.
-    pub fn plan(&self, range: Range<u64>, limit: usize) -> Vec<Wanted> {
-        let mut wanted = Vec::new();
+    /// Plans a read of the existing entries in `range`: at least one, then up to `limit` payload bytes.
+    pub fn plan(&self, range: Range<u64>, limit: usize) -> Vec<PlannedRead> {
+        let mut planned = Vec::new();
         let mut bytes = 0;
         for index in range.start.max(self.first)..range.end.min(self.end()) {
             let Some(slot) = self.slot(index) else { break };
-            bytes += slot.home.length as usize - HEADER;
-            if bytes > limit && !wanted.is_empty() {
+            bytes += slot.extent.length as usize - HEADER;
+            if bytes > limit && !planned.is_empty() {
                 break;
             }
-            wanted.push(self.wanted(index, slot));
+            planned.push(self.planned(index, slot));
         }
-        wanted
+        planned
     }
 
-    fn wanted(&self, index: u64, slot: &Slot) -> Wanted {
+    fn planned(&self, index: u64, slot: &Slot) -> PlannedRead {
         let uncached = self.slots.len() - self.cached.len();
         let record = ((index - self.first) as usize)
             .checked_sub(uncached)
             .and_then(|at| self.cached.get(at));
         let source = match record {
             Some(record) => Source::Memory(record.clone()),
-            None => Source::Disk(slot.home),
+            None => Source::Disk(slot.extent),
         };
-        Wanted { position: Position { term: slot.term, index }, source }
+        PlannedRead { position: Position { term: slot.term, index }, source }
     }
 
-    /// Whether all that was to be read from disk still lies where it was.
-    pub fn still_holds(&self, wanted: &[Wanted]) -> bool {
-        wanted.iter().all(|wanted| match wanted.source {
+    /// Whether all planned disk locations are still current.
+    pub fn is_plan_valid(&self, planned: &[PlannedRead]) -> bool {
+        planned.iter().all(|planned| match planned.source {
             Source::Memory(_) => true,
-            Source::Disk(home) => self.slot(wanted.position.index).is_some_and(|s| s.home == home),
+            Source::Disk(extent) => {
+                self.slot(planned.position.index).is_some_and(|s| s.extent == extent)
+            }
         })
     }
 
-    /// The entries that lie in that segment, with their places, up to about `limit` bytes.
-    pub fn entries_in(&self, segment: u64, limit: usize) -> Vec<(Wanted, Home)> {
+    /// The entries in `segment` with their extents, up to about `limit` bytes.
+    pub fn entries_in(&self, segment: u64, limit: usize) -> Vec<(PlannedRead, Extent)> {
         let mut bytes = 0;
         self.slots
             .iter()
             .zip(self.first..)
-            .filter(|(slot, _)| slot.home.segment() == Some(segment))
+            .filter(|(slot, _)| slot.extent.segment() == Some(segment))
             .take_while(|(slot, _)| {
                 let fits = bytes < limit;
-                bytes += slot.home.length as usize;
+                bytes += slot.extent.length as usize;
                 fits
             })
-            .map(|(slot, index)| (self.wanted(index, slot), slot.home))
+            .map(|(slot, index)| (self.planned(index, slot), slot.extent))
             .collect()
     }
 
-    /// Whether that entry is live and lies there.
-    pub fn lies_at(&self, index: u64, home: Home) -> bool {
-        self.slot(index).is_some_and(|slot| slot.home == home)
+    /// Whether the entry is live and stored at `extent`.
+    pub fn is_at(&self, index: u64, extent: Extent) -> bool {
+        self.slot(index).is_some_and(|slot| slot.extent == extent)
     }
 
-    /// Whether that mark's live record lies in that segment.
-    pub fn mark_in(&self, mark: Mark, segment: u64) -> bool {
-        self.homes.get(&mark).and_then(|home| home.segment()) == Some(segment)
+    /// Whether the live metadata record of this kind is in `segment`.
+    pub fn has_meta_in(&self, kind: MetaRecord, segment: u64) -> bool {
+        self.extents.get(&kind).and_then(|extent| extent.segment()) == Some(segment)
     }
 
-    /// What is live, by segment.
-    pub fn share(&self) -> &Share {
-        &self.share
+    pub fn usage(&self) -> &GroupUsage {
+        &self.usage
     }
 }
 

@@ -4,120 +4,120 @@ use super::*;
 use crate::types::{GroupId, ReplicaId};
 use crate::wal::tests::{position, record};
 
-fn queued(batch: u64, at: u32, length: usize) -> Home {
-    Home { place: Place::Queued { batch, at }, length: (HEADER + length) as u32 }
+fn queued(batch: u64, at: u32, length: usize) -> Extent {
+    Extent { location: Location::Queued { batch, at }, length: (HEADER + length) as u32 }
 }
 
-fn stored(segment: u64, at: u32, length: usize) -> Home {
-    Home { place: Place::Stored { segment, at }, length: (HEADER + length) as u32 }
+fn stored(segment: u64, at: u32, length: usize) -> Extent {
+    Extent { location: Location::Stored { segment, at }, length: (HEADER + length) as u32 }
 }
 
-/// Entries 1 to 3 of ten bytes, on disk in segment 1 behind offset 1000.
-fn settled() -> Contents {
+/// Entries 1 to 3 of ten bytes, on disk in segment 1 after offset 1000.
+fn stored_log() -> Contents {
     let mut contents = Contents::default();
     for index in 1..=3 {
         contents.push(record(1, index, 10), queued(7, 50 * index as u32, 10));
     }
-    contents.settle(&Effect::Entries { first: 1, last: 3 }, 7, 1, 1000);
+    contents.apply_effect(&Effect::Entries { first: 1, last: 3 }, 7, 1, 1000);
     contents
 }
 
-fn home_of(contents: &Contents, index: u64) -> Home {
-    contents.slot(index).unwrap().home
+fn extent_of(contents: &Contents, index: u64) -> Extent {
+    contents.slot(index).unwrap().extent
 }
 
 #[test]
-fn a_batch_gives_its_entries_their_place() {
-    let contents = settled();
-    assert_eq!(home_of(&contents, 3), stored(1, 1150, 10));
-    assert_eq!(contents.share().live(), &BTreeMap::from([(1, 150)]));
+fn a_written_batch_sets_the_locations_of_its_entries() {
+    let contents = stored_log();
+    assert_eq!(extent_of(&contents, 3), stored(1, 1150, 10));
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(1, 150)]));
 }
 
 #[test]
-fn an_entry_that_took_anothers_index_waits_for_its_own_batch() {
+fn a_replacement_entry_waits_for_its_own_batch() {
     let mut contents = Contents::default();
     contents.push(record(1, 1, 10), queued(7, 40, 10));
     contents.push(record(1, 2, 10), queued(7, 90, 10));
     contents.truncate(1);
     contents.push(record(2, 2, 20), queued(8, 40, 20));
-    contents.settle(&Effect::Entries { first: 1, last: 2 }, 7, 1, 1000);
-    assert_eq!(home_of(&contents, 1), stored(1, 1040, 10));
-    assert_eq!(home_of(&contents, 2), queued(8, 40, 20));
+    contents.apply_effect(&Effect::Entries { first: 1, last: 2 }, 7, 1, 1000);
+    assert_eq!(extent_of(&contents, 1), stored(1, 1040, 10));
+    assert_eq!(extent_of(&contents, 2), queued(8, 40, 20));
     contents.evict(2);
-    assert_eq!(contents.cached.len(), 1, "what is not on disk stays in memory");
-    contents.settle(&Effect::Entries { first: 2, last: 2 }, 8, 2, 512);
-    assert_eq!(home_of(&contents, 2), stored(2, 552, 20));
-    assert_eq!(contents.share().live(), &BTreeMap::from([(1, 50), (2, 60)]));
+    assert_eq!(contents.cached.len(), 1, "unwritten entries stay cached");
+    contents.apply_effect(&Effect::Entries { first: 2, last: 2 }, 8, 2, 512);
+    assert_eq!(extent_of(&contents, 2), stored(2, 552, 20));
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(1, 50), (2, 60)]));
 }
 
 #[test]
-fn entries_that_went_before_they_settled_count_nowhere() {
+fn entries_dropped_while_queued_are_not_counted() {
     let mut contents = Contents::default();
     for index in 1..=4 {
         contents.push(record(1, index, 10), queued(7, 50 * index as u32, 10));
     }
     contents.purge(position(1, 2), queued(8, 40, 0));
     contents.truncate(1);
-    contents.settle(&Effect::Entries { first: 1, last: 4 }, 7, 1, 1000);
-    assert_eq!(contents.share().live(), &BTreeMap::from([(1, 50)]));
-    contents.settle(&Effect::Mark(Mark::Floor, queued(8, 40, 0)), 8, 2, 512);
-    assert_eq!(contents.share().live(), &BTreeMap::from([(1, 50), (2, 40)]));
+    contents.apply_effect(&Effect::Entries { first: 1, last: 4 }, 7, 1, 1000);
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(1, 50)]));
+    contents.apply_effect(&Effect::MetaRecord(MetaRecord::Purged, queued(8, 40, 0)), 8, 2, 512);
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(1, 50), (2, 40)]));
 }
 
 #[test]
-fn a_copy_replaces_only_the_entry_it_was_made_of() {
-    let mut contents = settled();
+fn a_copy_replaces_only_its_original() {
+    let mut contents = stored_log();
     let moved = |contents: &Contents, index, at| Moved {
         index,
-        from: home_of(contents, index),
+        from: extent_of(contents, index),
         to: queued(9, at, 10),
     };
     let effect = Effect::Moved(vec![moved(&contents, 2, 40), moved(&contents, 3, 90)]);
     contents.truncate(2);
     contents.push(record(2, 3, 10), queued(10, 40, 10));
-    contents.settle(&effect, 9, 5, 512);
-    assert_eq!(home_of(&contents, 2), stored(5, 552, 10));
-    assert_eq!(home_of(&contents, 3), queued(10, 40, 10));
-    assert_eq!(contents.share().live(), &BTreeMap::from([(1, 50), (5, 50)]));
+    contents.apply_effect(&effect, 9, 5, 512);
+    assert_eq!(extent_of(&contents, 2), stored(5, 552, 10));
+    assert_eq!(extent_of(&contents, 3), queued(10, 40, 10));
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(1, 50), (5, 50)]));
 }
 
 #[test]
 fn only_the_newest_vote_counts() {
     let mut contents = Contents::default();
-    contents.rehome(Mark::Vote, queued(1, 40, 5));
-    contents.rehome(Mark::Vote, queued(2, 40, 6));
-    contents.settle(&Effect::Mark(Mark::Vote, queued(1, 40, 5)), 1, 1, 512);
-    assert!(contents.share().live().is_empty());
-    contents.settle(&Effect::Mark(Mark::Vote, queued(2, 40, 6)), 2, 3, 512);
-    assert_eq!(contents.share().live(), &BTreeMap::from([(3, 46)]));
-    contents.rehome(Mark::Vote, queued(3, 40, 5));
-    assert!(contents.share().live().is_empty());
+    contents.replace_meta(MetaRecord::Vote, queued(1, 40, 5));
+    contents.replace_meta(MetaRecord::Vote, queued(2, 40, 6));
+    contents.apply_effect(&Effect::MetaRecord(MetaRecord::Vote, queued(1, 40, 5)), 1, 1, 512);
+    assert!(contents.usage().live().is_empty());
+    contents.apply_effect(&Effect::MetaRecord(MetaRecord::Vote, queued(2, 40, 6)), 2, 3, 512);
+    assert_eq!(contents.usage().live(), &BTreeMap::from([(3, 46)]));
+    contents.replace_meta(MetaRecord::Vote, queued(3, 40, 5));
+    assert!(contents.usage().live().is_empty());
 }
 
 #[test]
-fn a_removed_log_takes_nothing_back() {
+fn a_removed_log_ignores_completed_writes() {
     let tag = Tag { group: GroupId::Metadata, replica: ReplicaId(1) };
-    let group = Group::new(tag, settled());
+    let group = Group::new(tag, stored_log());
     let mut contents = group.lock();
     contents.remove();
-    contents.settle(&Effect::Mark(Mark::Committed, queued(9, 40, 5)), 9, 1, 512);
-    contents.settle(&Effect::Entries { first: 1, last: 3 }, 7, 1, 512);
-    assert!(contents.share().live().is_empty());
+    contents.apply_effect(&Effect::MetaRecord(MetaRecord::Committed, queued(9, 40, 5)), 9, 1, 512);
+    contents.apply_effect(&Effect::Entries { first: 1, last: 3 }, 7, 1, 512);
+    assert!(contents.usage().live().is_empty());
     assert!(contents.check_present().is_err());
 }
 
 #[test]
-fn as_much_is_kept_of_the_newest_as_is_asked_for() {
+fn purgeable_keeps_the_requested_bytes() {
     let mut contents = Contents::default();
     assert_eq!(contents.purgeable(0), None);
     for index in 5..=9 {
         contents.push(record(1, index, 10 * index as usize), queued(7, 40, 10 * index as usize));
     }
-    contents.settle(&Effect::Entries { first: 5, last: 7 }, 7, 1, 512);
-    // They weigh 90, 100, 110, 120 and 130 bytes, wherever they are.
+    contents.apply_effect(&Effect::Entries { first: 5, last: 7 }, 7, 1, 512);
+    // The entries take 90, 100, 110, 120 and 130 bytes, whether queued or stored.
     for keep in 0..=560 {
-        let behind = |index: &u64| (*index + 1..=9).map(|index| 40 + 10 * index).sum::<u64>();
-        let expected = (5..=9).rev().find(|index| behind(index) >= keep);
+        let bytes_after = |index: &u64| (*index + 1..=9).map(|index| 40 + 10 * index).sum::<u64>();
+        let expected = (5..=9).rev().find(|index| bytes_after(index) >= keep);
         assert_eq!(contents.purgeable(keep), expected, "{keep}");
     }
     contents.purge(position(1, 6), queued(8, 40, 0));

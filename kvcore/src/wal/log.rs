@@ -7,28 +7,27 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::batch::Batch;
-use super::group::{Contents, Effect, Group, Home, Mark, Moved, Source, State};
+use super::group::{Contents, Effect, Group, MetaRecord, Moved, Source, State};
 use super::read::fetch;
-use super::record::{Action, Frame, HEADER, Header, Position, Record, Tag};
+use super::record::{Action, Extent, Frame, HEADER, Header, Position, Record, Tag};
 use super::{Done, Shared};
 use crate::types::{Error, Kind, Result};
 
-/// The most that one append may weigh, in bytes.
+/// The maximum size of one append.
 const APPEND_BYTES: usize = 1 << 30;
 
-/// How often a read is planned anew because the log changed under it.
+/// The maximum attempts of a read that races with changes to the log.
 const READ_ATTEMPTS: usize = 16;
 
-/// One group's log. Cheap to clone; thread-safe; calls never wait for the disk, but for a read of
-/// entries that are no longer in memory.
+/// One group's log. Cheap to clone and thread-safe. Only reads of uncached entries wait for the disk.
 ///
-/// Calls that change something take effect at once for [`Log::state`] and [`Log::read`], and are on
-/// stable storage when their [`Done`] is called with `Ok`, in the order in which they were made.
-/// `done` is called exactly once: on a thread of the log, or, when the call is refused, on the
-/// caller's before the call returns. It should be brief: all groups wait for it. A refused call
-/// changes nothing. Every call may be refused with `Closed` when the log is closed or was removed,
-/// and with `StorageFull` or `Internal` once writing failed. On a full disk nothing is refused, but
-/// `done` may be long in coming: see [`Wal::is_full`](super::Wal::is_full).
+/// Changes are visible immediately to [`Log::state`] and [`Log::read`]. They become durable in call order, each when
+/// its [`Done`] gets `Ok`. `done` is called exactly once: on a WAL thread, or synchronously if the call is rejected.
+/// It should be brief, since it blocks all groups.
+///
+/// A rejected call has no effect. Any call may fail with `Closed` when the log is closed or removed, and with
+/// `StorageFull` or `Internal` after a write failure. A full disk rejects nothing but may delay `done`: see
+/// [`Wal::is_full`](super::Wal::is_full).
 #[derive(Clone)]
 pub struct Log {
     shared: Arc<Shared>,
@@ -46,36 +45,34 @@ impl Log {
         Log { shared, group }
     }
 
-    /// Whose log it is.
+    /// The group and replica that own the log.
     pub fn tag(&self) -> Tag {
         self.group.tag
     }
 
-    /// Where the log begins and ends, and what it remembers.
+    /// The log's bounds and metadata.
     pub fn state(&self) -> State {
         self.group.lock().state()
     }
 
-    /// Bytes of it that must be kept on disk, for whoever trims logs to a budget. What is still queued
-    /// is not among them.
+    /// The live bytes on disk, excluding queued records.
     pub fn live_bytes(&self) -> u64 {
-        self.group.lock().share().bytes()
+        self.group.lock().usage().bytes()
     }
 
-    /// The number of its entries, those still queued among them.
+    /// The number of entries, including queued ones.
     pub fn entries(&self) -> u64 {
         self.group.lock().count() as u64
     }
 
-    /// How far it may be purged so that entries of at least `keep_bytes` on disk are left: the largest
-    /// such index, `None` when nothing can go. Takes time for the entries that are left, not for those
-    /// that go.
+    /// The largest index, if any, that can be purged while keeping at least `keep_bytes` of entries. The cost is linear
+    /// in the entries kept.
     pub fn purgeable(&self, keep_bytes: u64) -> Option<u64> {
         self.group.lock().purgeable(keep_bytes)
     }
 
-    /// The index up to which the log should be purged, if what it says is stored elsewhere by now: an entry there
-    /// could not be read back when it was to be written again, and keeps the disk from being freed.
+    /// The index of an unreadable entry that blocks garbage collection. Purge up to it once its effects are stored
+    /// elsewhere.
     pub fn unreadable(&self) -> Option<u64> {
         self.group.lock().unreadable()
     }
@@ -87,7 +84,7 @@ impl Log {
     /// # Errors
     /// Through `done`: `InvalidArgument` for an entry that does not follow, `TooLarge` above 1 GiB.
     pub fn append(&self, records: Vec<Record>, done: Done) {
-        // The checksums are made here, before anything is locked.
+        // The checksums are computed here, before anything is locked.
         let tag = self.group.tag;
         let bytes = records.iter().map(|record| HEADER + record.payload.len()).sum::<usize>();
         if bytes > APPEND_BYTES {
@@ -104,57 +101,54 @@ impl Log {
             };
             let (first, last) = (first.position.index, last.position.index);
             for (record, header) in records.into_iter().zip(&headers) {
-                let home = batch.push(header, &record.payload);
-                contents.push(record, home);
+                let extent = batch.push(header, &record.payload);
+                contents.push(record, extent);
             }
             Ok(Effect::Entries { first, last })
         });
     }
 
-    /// The entries with an index in `range` that are there: those purged or not yet appended are left
-    /// out, so what comes back has no hole. It ends before the payloads exceed `limit_bytes`, but
-    /// holds at least one entry if there is one.
+    /// The existing entries in `range`, which are contiguous, up to `limit_bytes` of payload. Returns at least one
+    /// entry if there is one.
     ///
     /// # Errors
-    /// `Corruption` when an entry on disk is not what was written.
+    /// `Corruption` when an entry on disk is corrupt.
     pub fn read(&self, range: Range<u64>, limit_bytes: usize) -> Result<Vec<Record>> {
         let mut last_error = Error::internal("the log read was never attempted");
         for _ in 0..READ_ATTEMPTS {
             self.shared.queue.check()?;
-            let wanted = {
+            let planned = {
                 let contents = self.group.lock();
                 contents.check_present()?;
                 contents.plan(range.clone(), limit_bytes)
             };
-            match fetch(&self.shared.segments, self.group.tag, &wanted) {
+            match fetch(&self.shared.segments, self.group.tag, &planned) {
                 Ok(records) => return Ok(records),
-                Err(error) if self.group.lock().still_holds(&wanted) => return Err(error),
-                // What was to be read was purged, truncated or moved meanwhile.
+                Err(error) if self.group.lock().is_plan_valid(&planned) => return Err(error),
+                // The entries were purged, truncated or moved concurrently.
                 Err(error) => last_error = error,
             }
         }
         Err(last_error)
     }
 
-    /// As [`read`](Log::read) without waiting for the disk: `None` unless all of it is in memory and the log works.
+    /// As [`read`](Log::read) without waiting for the disk: `None` unless all entries are cached and the log is open.
     pub fn read_cached(&self, range: Range<u64>, limit_bytes: usize) -> Option<Vec<Record>> {
         self.shared.queue.check().ok()?;
         let contents = self.group.lock();
         contents.check_present().ok()?;
         let records =
-            contents.plan(range, limit_bytes).into_iter().map(|wanted| match wanted.source {
+            contents.plan(range, limit_bytes).into_iter().map(|planned| match planned.source {
                 Source::Memory(record) => Some(record),
                 Source::Disk(_) => None,
             });
         records.collect()
     }
 
-    /// Drops the entries behind `last`, all of them when it is `None`. Nothing happens when the log
-    /// ends before.
+    /// Drops the entries after `last`, or all for `None`. A no-op if the log ends earlier.
     ///
     /// # Errors
-    /// Through `done`: `InvalidArgument` when `last` lies below the purged position, or another entry
-    /// stands at its index.
+    /// Through `done`: `InvalidArgument` when `last` is below the purge position or its term does not match.
     pub fn truncate_after(&self, last: Option<Position>, done: Done) {
         self.submit(done, |contents, batch| {
             let keep = contents.check_truncate(last)?;
@@ -172,32 +166,32 @@ impl Log {
         });
     }
 
-    /// Drops the entries up to and including `upto`, which may lie behind the last one: the log then
-    /// goes on behind it. Nothing happens when that much is purged already.
+    /// Drops the entries up to and including `upto`. If that is past the end, the log continues after it. A no-op if
+    /// already purged that far.
     pub fn purge(&self, upto: Position, done: Done) {
         self.submit(done, |contents, batch| {
             if contents.purged().is_some_and(|purged| purged.index >= upto.index) {
                 return Ok(Effect::None);
             }
-            let home = batch.push_frame(&floor(self.group.tag, upto));
-            contents.purge(upto, home);
-            Ok(Effect::Mark(Mark::Floor, home))
+            let extent = batch.push_frame(&purge_frame(self.group.tag, upto));
+            contents.purge(upto, extent);
+            Ok(Effect::MetaRecord(MetaRecord::Purged, extent))
         });
     }
 
     /// Replaces the vote.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
         self.submit(done, |contents, batch| {
-            let home = batch.push_frame(&Frame::plain(Action::Vote, self.group.tag, &vote));
+            let extent = batch.push_frame(&Frame::plain(Action::Vote, self.group.tag, &vote));
             contents.state.vote = Some(vote);
-            contents.rehome(Mark::Vote, home);
-            Ok(Effect::Mark(Mark::Vote, home))
+            contents.replace_meta(MetaRecord::Vote, extent);
+            Ok(Effect::MetaRecord(MetaRecord::Vote, extent))
         });
     }
 
     /// Replaces the committed position. It is synced with the next batch or when the log is idle, never ahead of the
-    /// entries appended before; nobody waits for it, and a crash may bring back an older one. It is
-    /// dropped when the log is closed or failed.
+    /// entries appended before. There is no callback, and a crash may restore an older position. Ignored if the log is
+    /// closed or has failed.
     pub fn save_committed(&self, committed: Bytes) {
         let mut contents = self.group.lock();
         if contents.check_present().is_err() {
@@ -209,10 +203,10 @@ impl Log {
         }
     }
 
-    /// Forgets the log: the replica is destroyed. All handles of it answer `Closed` from now on.
+    /// Removes the log of a destroyed replica. All its handles then return `Closed`.
     pub fn remove(&self, done: Done) {
-        // Under the table's lock, so that whoever asks for the tag meanwhile gets the old log or a
-        // new one whose records stand behind this one's end.
+        // Hold the map's lock, so that a concurrent lookup gets either the old log or a new one whose records follow
+        // the removal.
         let mut groups = self.shared.groups.lock();
         let tag = self.group.tag;
         let refused = self.try_submit(done, |contents, batch| {
@@ -229,8 +223,8 @@ impl Log {
         refuse(self.try_submit(done, change));
     }
 
-    /// Changes memory and puts the records into the queue, in one step. `change` must do nothing when
-    /// it fails. What is refused comes back, to be told when nothing is locked.
+    /// Updates the index and queues the records atomically. `change` must have no effect if it fails. A rejection is
+    /// returned, so that the callback can run without locks.
     fn try_submit(
         &self,
         done: Done,
@@ -245,15 +239,15 @@ impl Log {
         done.zip(result.err())
     }
 
-    /// Writes a second copy of these entries, as far as they still lie where they were read.
-    pub(super) fn copy(&self, records: Vec<(Record, Home)>, done: Done) {
+    /// Rewrites those entries that are still at the location they were read from.
+    pub(super) fn copy(&self, records: Vec<(Record, Extent)>, done: Done) {
         let tag = self.group.tag;
         self.submit(done, |contents, batch| {
-            batch.mark_upkeep();
+            batch.set_maintenance();
             let mut moved = Vec::with_capacity(records.len());
             for (record, from) in &records {
                 let index = record.position.index;
-                if contents.lies_at(index, *from) {
+                if contents.is_at(index, *from) {
                     let to = batch.push_frame(&Frame::entry(Action::Moved, tag, record));
                     moved.push(Moved { index, from: *from, to });
                 }
@@ -262,34 +256,36 @@ impl Log {
         });
     }
 
-    /// Writes a second copy of a mark, if its record lies in that segment.
-    pub(super) fn copy_mark(&self, mark: Mark, segment: u64, done: Done) {
+    /// Rewrites a metadata record if it is in `segment`.
+    pub(super) fn copy_meta(&self, kind: MetaRecord, segment: u64, done: Done) {
         let tag = self.group.tag;
         self.submit(done, |contents, batch| {
-            batch.mark_upkeep();
-            if !contents.mark_in(mark, segment) {
+            batch.set_maintenance();
+            if !contents.has_meta_in(kind, segment) {
                 return Ok(Effect::None);
             }
-            let marks = &contents.state;
-            let home = match (mark, &marks.vote, &marks.committed, contents.purged()) {
-                (Mark::Vote, Some(vote), _, _) => {
+            let metadata = &contents.state;
+            let extent = match (kind, &metadata.vote, &metadata.committed, contents.purged()) {
+                (MetaRecord::Vote, Some(vote), _, _) => {
                     batch.push_frame(&Frame::plain(Action::Vote, tag, vote))
                 }
-                (Mark::Committed, _, Some(committed), _) => {
+                (MetaRecord::Committed, _, Some(committed), _) => {
                     batch.push_frame(&Frame::plain(Action::Commit, tag, committed))
                 }
-                (Mark::Floor, _, _, Some(purged)) => batch.push_frame(&floor(tag, purged)),
+                (MetaRecord::Purged, _, _, Some(purged)) => {
+                    batch.push_frame(&purge_frame(tag, purged))
+                }
                 _ => {
                     return Err(Error::internal("indexed vote, commit or purge record is missing"));
                 }
             };
-            contents.move_mark(mark, home);
-            Ok(Effect::Mark(mark, home))
+            contents.move_meta(kind, extent);
+            Ok(Effect::MetaRecord(kind, extent))
         });
     }
 }
 
-fn floor(tag: Tag, upto: Position) -> Frame<'static> {
+fn purge_frame(tag: Tag, upto: Position) -> Frame<'static> {
     Frame { position: upto, ..Frame::plain(Action::Purge, tag, &[]) }
 }
 

@@ -6,10 +6,10 @@
 //! durable and the log itself records that the file may be missing.
 //!
 //! Live records in the oldest segment are rewritten at the end of the log if they are few, or if
-//! total garbage exceeds its limit. In the second case segments are emptied in order, however much
+//! total garbage exceeds its limit. In the second case segments are compacted in order, however much
 //! is live, until garbage is within the limit. That bounds the garbage that an idle group can pin.
 //! Records never fill a segment exactly, so rewriting may reclaim nothing. To avoid rewriting a log
-//! of large entries forever, a segment is not emptied for the garbage limit while callers have
+//! of large entries forever, a segment is not compacted for the garbage limit while callers have
 //! changed little since it was started.
 //!
 //! An unreadable entry cannot be rewritten. It is reported so that the log's owner can purge it
@@ -26,162 +26,161 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::Shared;
-use super::disk::{DiskFile, fill};
-use super::group::{Group, Mark};
+use super::disk::{DiskFile, zero_fill};
+use super::group::{Group, MetaRecord};
 use super::log::Log;
 use super::read::fetch;
 use super::segment::{Segment, Spare, spare_path};
 use super::space::RETRY;
 use crate::types::{Condvar, Error, Kind, Result};
 
-/// Entries are written again, and spares filled, in portions of about this many bytes.
-const PORTION_BYTES: u64 = 1 << 20;
+/// The approximate chunk size for rewriting entries and zero-filling spares.
+const CHUNK_BYTES: u64 = 1 << 20;
 
-/// A segment with less than one in so many bytes alive is emptied.
+/// A segment is compacted if less than `1 / SPARSE` of it is live.
 const SPARSE: u64 = 10;
 
-/// Files kept to become segments.
+/// The maximum number of spare segment files.
 pub(super) const SPARES: usize = 8;
 
-/// A segment is emptied for the garbage's sake when callers have stirred up one in so many of the bytes
-/// of garbage that there may be.
-const STIRRED: u64 = 8;
+/// A segment is compacted for the garbage limit only if callers have written or obsoleted more than
+/// `1 / CHANGED_BYTES_DIVISOR` of that limit since it was started.
+const CHANGED_BYTES_DIVISOR: u64 = 8;
 
-/// What the keeper is asked to do.
+/// Requests to the maintenance thread.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
-    asked: Mutex<Asked>,
+    requested: Mutex<Requests>,
     wake: Condvar,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Asked {
-    tidy: bool,
-    prepare: bool,
+struct Requests {
+    collect_garbage: bool,
+    preallocate: bool,
     stop: bool,
-    /// Nothing is asked, and what was is done.
+    /// All earlier requests are done.
     #[cfg(test)]
     idle: bool,
 }
 
 impl Signals {
-    /// Asks for a look at what can be freed.
-    pub fn tidy(&self) {
-        self.asked.lock().tidy = true;
+    pub fn collect_garbage(&self) {
+        self.requested.lock().collect_garbage = true;
         self.wake.notify_one();
     }
 
-    /// Asks for a spare.
-    pub fn prepare(&self) {
-        self.asked.lock().prepare = true;
+    pub fn preallocate(&self) {
+        self.requested.lock().preallocate = true;
         self.wake.notify_one();
     }
 
-    /// Asks the keeper to end.
     pub fn stop(&self) {
-        self.asked.lock().stop = true;
+        self.requested.lock().stop = true;
         self.wake.notify_one();
     }
 
     fn stopped(&self) -> bool {
-        self.asked.lock().stop
+        self.requested.lock().stop
     }
 
-    /// Whether nothing is asked, and what was is done.
+    /// Whether no request is pending or running.
     #[cfg(test)]
     pub fn is_idle(&self) -> bool {
-        let asked = self.asked.lock();
-        asked.idle && !asked.tidy && !asked.prepare
+        let requested = self.requested.lock();
+        requested.idle && !requested.collect_garbage && !requested.preallocate
     }
 
-    /// Whether a spare was asked for; it is not any more.
-    fn take_prepare(&self) -> bool {
-        std::mem::take(&mut self.asked.lock().prepare)
+    fn take_preallocate(&self) -> bool {
+        std::mem::take(&mut self.requested.lock().preallocate)
     }
 
-    /// Waits until something is asked, or `patience` is at its end.
-    fn wait(&self, patience: Option<Duration>) -> Asked {
-        let mut asked = self.asked.lock();
+    /// Waits for a request or the timeout.
+    fn wait(&self, timeout: Option<Duration>) -> Requests {
+        let mut requested = self.requested.lock();
         #[cfg(test)]
         {
-            asked.idle = true;
+            requested.idle = true;
         }
-        while !(asked.tidy || asked.prepare || asked.stop) {
-            match patience {
-                Some(patience) if self.wake.wait_for(&mut asked, patience) => break,
+        while !(requested.collect_garbage || requested.preallocate || requested.stop) {
+            match timeout {
+                Some(timeout) if self.wake.wait_for(&mut requested, timeout) => break,
                 Some(_) => {}
-                None => self.wake.wait(&mut asked),
+                None => self.wake.wait(&mut requested),
             }
         }
-        let taken = *asked;
-        *asked = Asked { stop: taken.stop, ..Asked::default() };
+        let taken = *requested;
+        *requested = Requests { stop: taken.stop, ..Requests::default() };
         taken
     }
 }
 
-/// The keeper's own state.
+/// The state of the maintenance thread.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct Maintenance {
     shared: Arc<Shared>,
     next_spare: u64,
-    /// When the last spare was asked for.
-    asked: Instant,
-    /// Whether it was told that no spare can be made, and why.
-    told: bool,
+    /// When a spare was last requested.
+    requested: Instant,
+    /// Whether the current preallocation failure has been logged.
+    warned: bool,
 }
 
-impl Keeper {
-    /// A keeper whose first spare file gets that number.
-    pub fn new(shared: Arc<Shared>, next_spare: u64) -> Keeper {
-        Keeper { shared, next_spare, asked: Instant::now(), told: false }
+impl Maintenance {
+    /// `next_spare` is the number of the first spare file.
+    pub fn new(shared: Arc<Shared>, next_spare: u64) -> Maintenance {
+        Maintenance { shared, next_spare, requested: Instant::now(), warned: false }
     }
 
-    /// Works until it is stopped.
+    /// Runs until stopped.
     pub fn run(mut self) {
         loop {
-            let full = self.shared.room.is_full();
-            let asked = self.shared.keeper.wait(full.then_some(RETRY));
-            if asked.stop {
+            let full = self.shared.space.is_full();
+            let requested = self.shared.maintenance.wait(full.then_some(RETRY));
+            if requested.stop {
                 return;
             }
-            if asked.prepare || full {
+            if requested.preallocate || full {
                 // First, since the writer may be waiting for it.
-                self.prepare();
+                self.preallocate();
             }
-            if asked.tidy
-                && let Err(error) = self.tidy()
+            if requested.collect_garbage
+                && let Err(error) = self.collect_garbage()
                 && error.kind() != Kind::Closed
             {
-                // A failed log is reported by its writer; here nothing is lost but space.
+                // The writer reports a failed log. This error only costs space.
                 tracing::warn!(%error, "log segments could not be freed");
             }
         }
     }
 
-    /// Sees to it that there is a spare.
-    fn prepare(&mut self) {
-        let wanted = self.shared.room.wanted();
+    /// Ensures that a spare exists.
+    fn preallocate(&mut self) {
+        let wanted = self.shared.space.requested_size();
         let needed = wanted.unwrap_or_default();
         let size = self.shared.segment_size().max(needed);
-        let asked = std::mem::replace(&mut self.asked, Instant::now());
+        let requested = std::mem::replace(&mut self.requested, Instant::now());
         if self.shared.segments.has_spare(needed) {
-            return self.shared.room.found(size);
+            return self.shared.space.spare_ready(size);
         }
-        let usual = self.shared.options.hurry_bytes as f64 * asked.elapsed().as_secs_f64();
-        let filled = wanted.is_none() && size as f64 <= usual;
+        let zero_fill_limit =
+            self.shared.options.hurry_bytes as f64 * requested.elapsed().as_secs_f64();
+        let prefill = wanted.is_none() && size as f64 <= zero_fill_limit;
         loop {
-            match self.make_spare(size, filled) {
+            match self.make_spare(size, prefill) {
                 Ok(Some(spare)) => {
-                    self.told = false;
+                    self.warned = false;
                     self.shared.segments.add_spare(spare);
-                    return self.shared.room.found(size);
+                    return self.shared.space.spare_ready(size);
                 }
                 Ok(None) => return,
-                // A batch that is waited for may be too large for the spares there are.
-                Err(error) if error.kind() == Kind::StorageFull && self.give_up_spare() => {}
-                Err(error) if error.kind() == Kind::StorageFull => return self.shared.room.lack(),
+                // The waiting batch may be too large for the existing spares.
+                Err(error) if error.kind() == Kind::StorageFull && self.remove_spare() => {}
+                Err(error) if error.kind() == Kind::StorageFull => {
+                    return self.shared.space.set_full();
+                }
                 Err(error) => {
-                    if !std::mem::replace(&mut self.told, true) {
+                    if !std::mem::replace(&mut self.warned, true) {
                         tracing::warn!(%error, "the next log segment could not be prepared");
                     }
                     return;
@@ -190,40 +189,37 @@ impl Keeper {
         }
     }
 
-    /// Makes a file that has its bytes, and filled with zeroes if there is the time, so that a sync of
-    /// what is later written into it has no metadata to write. `None` when the keeper is stopped.
-    fn make_spare(&mut self, size: u64, filled: bool) -> Result<Option<Spare>> {
+    /// Allocates a file, and zero-fills it if `prefill`, so that later syncs write no metadata. `None` if stopped.
+    fn make_spare(&mut self, size: u64, prefill: bool) -> Result<Option<Spare>> {
         let path = self.next_spare_path();
         let disk = &self.shared.disk;
         let file = disk.create(&path)?;
-        let made = file.allocate(size).map_err(Error::from).and_then(|()| {
-            let whole = !filled || self.fill(&*file, size)?;
-            Ok(whole)
-        });
+        let allocated = file.allocate(size).map_err(Error::from);
+        let made = allocated.and_then(|()| Ok(!prefill || self.zero_fill(&*file, size)?));
         if !matches!(made, Ok(true)) {
-            // Half a spare would only keep the disk full.
+            // A partial spare would only waste space.
             disk.remove(&path)?;
         }
         Ok(made?.then_some(Spare { file, path, size }))
     }
 
-    /// Fills a file with zeroes; whether it came to the end before the keeper was stopped.
-    fn fill(&self, file: &dyn DiskFile, size: u64) -> Result<bool> {
+    /// Zero-fills a file. Returns false if stopped first.
+    fn zero_fill(&self, file: &dyn DiskFile, size: u64) -> Result<bool> {
         let mut at = 0;
         while at < size {
-            if self.shared.keeper.stopped() {
+            if self.shared.maintenance.stopped() {
                 return Ok(false);
             }
-            let end = size.min(at + PORTION_BYTES);
-            fill(file, at, end)?;
+            let end = size.min(at + CHUNK_BYTES);
+            zero_fill(file, at, end)?;
             at = end;
         }
         file.sync_data()?;
         Ok(true)
     }
 
-    /// Removes a spare to make room on the disk; whether there was one.
-    fn give_up_spare(&self) -> bool {
+    /// Removes a spare to free disk space. Returns whether one was removed.
+    fn remove_spare(&self) -> bool {
         let Some(spare) = self.shared.segments.take_spare(0) else { return false };
         match self.shared.disk.remove(&spare.path) {
             Ok(()) => true,
@@ -239,19 +235,17 @@ impl Keeper {
         spare_path(&self.shared.dir, self.next_spare - 1)
     }
 
-    /// Frees what can be freed.
-    fn tidy(&mut self) -> Result<()> {
+    fn collect_garbage(&mut self) -> Result<()> {
         if self.shared.remove_large_spares()? {
-            self.prepare();
+            self.preallocate();
         }
-        while !self.shared.keeper.stopped() {
-            if self.shared.keeper.take_prepare() {
-                self.prepare();
+        while !self.shared.maintenance.stopped() {
+            if self.shared.maintenance.take_preallocate() {
+                self.preallocate();
             }
-            // First the segments, then what is needed of them: a segment that is written to no more
-            // cannot come to be needed afterwards.
+            // List the closed segments before reading liveness: a closed segment cannot gain live records.
             let closed = self.shared.segments.closed();
-            let live = self.shared.ledger.live();
+            let live = self.shared.totals.live();
             let needed = |segment: &Arc<Segment>| live.contains_key(&segment.number);
             let free = closed.iter().take_while(|segment| !needed(segment));
             let free: Vec<Arc<Segment>> = free.cloned().collect();
@@ -263,33 +257,34 @@ impl Keeper {
                 }
             }
             let Some(oldest) = closed.get(free.len()) else { return Ok(()) };
-            if !self.worth_emptying(oldest) || !self.empty(oldest.number)? {
+            if !self.should_compact(oldest) || !self.compact(oldest.number)? {
                 return Ok(());
             }
         }
         Ok(())
     }
 
-    fn worth_emptying(&self, oldest: &Segment) -> bool {
-        let Shared { options, segments, ledger, room, .. } = &*self.shared;
-        let here = ledger.live_in(oldest.number);
-        if room.is_full() && here > segments.rest() / 2 {
-            // It would take what is left for what must be written.
+    fn should_compact(&self, oldest: &Segment) -> bool {
+        let Shared { options, segments, totals, space, .. } = &*self.shared;
+        let live_bytes = totals.live_in(oldest.number);
+        if space.is_full() && live_bytes > segments.remaining() / 2 {
+            // Rewriting would use up the space left for essential writes.
             return false;
         }
         let size = self.shared.segment_size();
-        let sparse = here.saturating_mul(SPARSE) < oldest.size.max(size);
+        let sparse = live_bytes.saturating_mul(SPARSE) < oldest.size.max(size);
         let bound = options.garbage_bound(size);
-        let stirred = ledger.churn().saturating_sub(oldest.churn) > bound / STIRRED;
-        sparse || (stirred && self.shared.garbage() > bound)
+        let changed_enough = totals.changed_bytes().saturating_sub(oldest.changed_bytes_at_start)
+            > bound / CHANGED_BYTES_DIVISOR;
+        sparse || (changed_enough && self.shared.garbage() > bound)
     }
 
-    /// Writes what lives in that segment again; whether nothing does any more.
-    fn empty(&mut self, segment: u64) -> Result<bool> {
+    /// Rewrites the segment's live records. Returns whether none remain.
+    fn compact(&mut self, segment: u64) -> Result<bool> {
         let groups = self.shared.groups().into_iter();
-        for group in groups.filter(|group| group.lock().share().live().contains_key(&segment)) {
-            while !self.shared.keeper.stopped() {
-                match self.empty_some(&group, segment) {
+        for group in groups.filter(|group| group.lock().usage().live().contains_key(&segment)) {
+            while !self.shared.maintenance.stopped() {
+                match self.compact_chunk(&group, segment) {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(_) if group.lock().check_present().is_err() => break,
@@ -297,42 +292,43 @@ impl Keeper {
                 }
             }
         }
-        Ok(self.shared.ledger.live_in(segment) == 0)
+        Ok(self.shared.totals.live_in(segment) == 0)
     }
 
-    /// Writes a portion of what a group has in that segment again; whether there was something.
-    fn empty_some(&mut self, group: &Arc<Group>, segment: u64) -> Result<bool> {
+    /// Rewrites one chunk of a group's records in the segment. Returns whether there were any.
+    fn compact_chunk(&mut self, group: &Arc<Group>, segment: u64) -> Result<bool> {
         let log = Log::new(self.shared.clone(), group.clone());
-        let (entries, marks) = {
+        let (entries, metadata) = {
             let contents = group.lock();
-            let marks = Mark::ALL.into_iter().filter(|mark| contents.mark_in(*mark, segment));
-            (contents.entries_in(segment, self.portion()), marks.collect::<Vec<_>>())
+            let metadata =
+                MetaRecord::ALL.into_iter().filter(|kind| contents.has_meta_in(*kind, segment));
+            (contents.entries_in(segment, self.chunk_bytes()), metadata.collect::<Vec<_>>())
         };
-        if entries.is_empty() && marks.is_empty() {
+        if entries.is_empty() && metadata.is_empty() {
             return Ok(false);
         }
         // Queued together so that they share batches: with one each, the padding would leave their new segment sparse.
-        let copy = |mark| Keeper::start(|done| log.copy_mark(mark, segment, done));
-        for outcome in marks.into_iter().map(copy).collect::<Vec<_>>() {
+        let copy = |kind| Maintenance::start(|done| log.copy_meta(kind, segment, done));
+        for outcome in metadata.into_iter().map(copy).collect::<Vec<_>>() {
             self.finish(&outcome)?;
         }
-        let (wanted, homes): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
+        let (wanted, extents): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
         let records = match fetch(&self.shared.segments, group.tag, &wanted) {
             Ok(records) => records,
             Err(error) => {
                 let mut contents = group.lock();
-                if !contents.still_holds(&wanted) {
+                if !contents.is_plan_valid(&wanted) {
                     return Ok(true);
                 }
-                contents.found_unreadable(&wanted);
+                contents.set_unreadable(&wanted);
                 return Err(error);
             }
         };
-        self.wait(|done| log.copy(records.into_iter().zip(homes).collect(), done))?;
+        self.wait(|done| log.copy(records.into_iter().zip(extents).collect(), done))?;
         Ok(true)
     }
 
-    /// Waits until everything queued so far is durable, and word of which segments are needed.
+    /// Waits until all queued records, and the number of the oldest required segment, are durable.
     fn barrier(&mut self) -> Result<()> {
         let shared = self.shared.clone();
         self.wait(|done| shared.barrier(done))
@@ -340,13 +336,13 @@ impl Keeper {
 
     /// Makes a call and waits for its outcome.
     fn wait(&mut self, call: impl FnOnce(super::Done)) -> Result<()> {
-        self.finish(&Keeper::start(call))
+        self.finish(&Maintenance::start(call))
     }
 
     fn start(call: impl FnOnce(super::Done)) -> mpsc::Receiver<Result<()>> {
         let (sender, receiver) = mpsc::sync_channel(1);
         call(Box::new(move |result| {
-            // There is room for one, and the receiver waits for it.
+            // The channel has capacity for the one result.
             if sender.try_send(result).is_err() {
                 tracing::debug!("the log maintenance thread stopped waiting for the sync");
             }
@@ -354,12 +350,12 @@ impl Keeper {
         receiver
     }
 
-    /// Waits for the outcome of a call. The writer may be waiting for room meanwhile.
+    /// Waits for the outcome of a call. The writer may be waiting for disk space meanwhile.
     fn finish(&mut self, receiver: &mpsc::Receiver<Result<()>>) -> Result<()> {
         loop {
             match receiver.recv_timeout(RETRY) {
                 Ok(result) => return result,
-                Err(RecvTimeoutError::Timeout) if self.shared.room.is_full() => self.prepare(),
+                Err(RecvTimeoutError::Timeout) if self.shared.space.is_full() => self.preallocate(),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Error::internal("the log writer thread exited"));
@@ -368,16 +364,14 @@ impl Keeper {
         }
     }
 
-    /// How many bytes to write again at once.
-    fn portion(&self) -> usize {
-        PORTION_BYTES.min(self.shared.segment_size() / 8) as usize
+    fn chunk_bytes(&self) -> usize {
+        CHUNK_BYTES.min(self.shared.segment_size() / 8) as usize
     }
 
-    /// Frees a segment. Its name must be gone for good before that of a younger one, and before the file
-    /// is written to under another.
+    /// Frees a segment. The removal must be durable before a newer segment is removed or the file is reused.
     fn free(&mut self, segment: &Segment) -> Result<()> {
         let recycled = self.recycle(segment)?;
-        let Shared { disk, dir, segments, room, .. } = &*self.shared;
+        let Shared { disk, dir, segments, space, .. } = &*self.shared;
         if recycled.is_none() {
             disk.remove(&segment.path)?;
         }
@@ -386,20 +380,20 @@ impl Keeper {
             self.shared.fail(&error, Vec::new());
             return Err(error);
         }
-        segments.forget(segment.number);
+        segments.remove(segment.number);
         if let Some(spare) = recycled {
             segments.add_spare(spare);
-            room.found(segment.size);
+            space.spare_ready(segment.size);
         }
         Ok(())
     }
 
-    /// Gives a segment's file the name of a spare, if it can be one.
+    /// Renames a segment's file to a spare, if it is eligible.
     fn recycle(&mut self, segment: &Segment) -> Result<Option<Spare>> {
         let (spares, _) = self.shared.segments.spares();
         let size = self.shared.segment_size();
-        let most = if size < self.shared.options.segment_bytes { 1 } else { SPARES };
-        if segment.size != size || spares >= most {
+        let max_spares = if size < self.shared.options.segment_bytes { 1 } else { SPARES };
+        if segment.size != size || spares >= max_spares {
             return Ok(None);
         }
         let path = self.next_spare_path();

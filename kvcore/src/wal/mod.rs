@@ -17,7 +17,7 @@
 //! indexes. A last batch torn by a power failure was never acknowledged and is discarded. A corrupt
 //! batch followed by a valid one means that acknowledged data is lost, so opening fails with
 //! `Corruption`. To extend this check to the last batch, an idle writer appends an empty batch, the
-//! *stamp*. Writing resumes in a new segment, never after a possibly torn tail. `recovery::inspect`
+//! *end marker*. Writing resumes in a new segment, never after a possibly torn tail. `recovery::inspect`
 //! reads a stopped node's log with the same code, read-only.
 //!
 //! # Disk space
@@ -77,11 +77,11 @@ use crate::types::{Error, Kind, Result};
 use batch::{ALIGNMENT, Op};
 use disk::Disk;
 use group::{Contents, Effect, Group};
-use maintenance::{Keeper, Signals};
+use maintenance::{Maintenance, Signals};
 use queue::{Failure, Queue};
 use segment::{Segments, parse_name};
-use space::Room;
-use usage::Ledger;
+use space::DiskSpace;
+use usage::SegmentUsage;
 use writer::Writer;
 
 pub use group::State;
@@ -90,38 +90,37 @@ pub use options::Options;
 pub use record::{Position, Record, Tag};
 pub use recovery::inspect::{End, GroupLog, Inspection, inspect, inspect_on};
 
-/// How often it is looked whether there is room for the first segment.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often to check for a full disk while creating the first segment.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Called once with the outcome of an operation. See [`Log`] for the thread it is called on.
 pub type Done = Box<dyn FnOnce(Result<()>) + Send>;
 
-/// How much disk the log takes.
+/// The disk usage of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
     /// The number of segments.
     pub segments: usize,
-    /// Their size together, in bytes, without spare files. All of it is taken on disk.
+    /// Their total size, all of it allocated. Excludes spare files.
     pub bytes: u64,
-    /// Bytes of the files that wait to become segments.
+    /// The total size of the spare segment files.
     pub spare_bytes: u64,
     /// Bytes of records in the segments that must be kept.
     pub live_bytes: u64,
-    /// Bytes of the segments that are neither alive nor still to be written:
-    /// [`Options::garbage_bytes`] bounds them.
+    /// Segment bytes that are neither live nor still writable, bounded by [`Options::garbage_bytes`].
     pub garbage_bytes: u64,
-    /// Live entries of all groups, those still queued among them.
+    /// Live entries of all groups, including queued ones.
     pub entries: u64,
 }
 
 /// The log of a node. Cheap to clone; thread-safe. It is closed by [`Wal::close`], or when the last
-/// clone is dropped; [`Log`]s do not keep it open. Nobody else may have the directory open.
+/// clone is dropped; [`Log`]s do not keep it open. It needs exclusive use of its directory.
 #[derive(Clone)]
 pub struct Wal {
     owner: Arc<Owner>,
 }
 
-/// What the handles and the threads share.
+/// State shared by the handles and the threads.
 #[derive(Debug)]
 struct Shared {
     disk: Arc<dyn Disk>,
@@ -131,11 +130,11 @@ struct Shared {
     segments: Segments,
     /// The largest segment size since the log was opened or shrunk.
     grown_to: AtomicU64,
-    /// How many groups there have been at most.
+    /// The peak number of groups.
     group_count: AtomicU64,
-    ledger: Arc<Ledger>,
-    room: Room,
-    keeper: Signals,
+    totals: Arc<SegmentUsage>,
+    space: DiskSpace,
+    maintenance: Signals,
     /// Locked before any group.
     groups: Mutex<HashMap<Tag, Arc<Group>>>,
 }
@@ -153,13 +152,11 @@ impl fmt::Debug for Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, which is created when it is not there: reads it back and starts the
-    /// threads.
+    /// Recovers the log in `dir`, creating the directory if needed, and starts the threads.
     ///
     /// # Errors
-    /// `Corruption`, naming the file and the offset, when something acknowledged is damaged or
-    /// missing; `Unsupported` when a newer version wrote it; `InvalidArgument` for options that make
-    /// no sense; `StorageFull` or `Internal` when the file system fails.
+    /// `Corruption`, naming the file and offset, when acknowledged data is corrupt or missing; `Unsupported` for a
+    /// newer format; `InvalidArgument` for invalid options; `StorageFull` or `Internal` for I/O errors.
     pub fn open(dir: &Path, options: Options) -> Result<Wal> {
         let disk = pinned_disk::PinnedDisk::new(dir)
             .map_err(|error| Error::from(error).with("directory", dir.display()))?;
@@ -174,9 +171,9 @@ impl Wal {
         options.check()?;
         let found =
             recovery::recover(&*disk, dir, options.segment_size(0)..=options.segment_bytes)?;
-        let ledger = Arc::new(Ledger::default());
+        let totals = Arc::new(SegmentUsage::default());
         let group = |(tag, mut contents): (Tag, Contents)| {
-            contents.enter(ledger.clone());
+            contents.attach(totals.clone());
             (tag, Arc::new(Group::new(tag, contents)))
         };
         let groups: HashMap<_, _> = found.groups.into_iter().map(group).collect();
@@ -188,55 +185,54 @@ impl Wal {
             segments: Segments::new(found.segments, found.spares, found.next_segment),
             grown_to: AtomicU64::default(),
             group_count: AtomicU64::new(groups.len() as u64),
-            ledger,
-            room: Room::default(),
-            keeper: Signals::default(),
+            totals,
+            space: DiskSpace::default(),
+            maintenance: Signals::default(),
             groups: Mutex::new(groups),
         });
-        // Of what was found, anything may be garbage that was never tidied up.
-        shared.ledger.stir(shared.segments.total().1);
+        // Any recovered byte may be uncollected garbage.
+        shared.totals.add_changed_bytes(shared.segments.total().1);
         shared.remove_large_spares()?;
         let writer = Writer::new(shared.clone(), found.next_segment, found.next_sequence);
-        let keeper = Keeper::new(shared.clone(), found.next_spare);
+        let maintenance = Maintenance::new(shared.clone(), found.next_spare);
         let writer = spawn("distkv-wal", move || writer.run())?;
-        let keeper = match spawn("distkv-wal-keep", move || keeper.run()) {
-            Ok(keeper) => keeper,
+        let maintenance = match spawn("distkv-wal-keep", move || maintenance.run()) {
+            Ok(maintenance) => maintenance,
             Err(error) => {
                 shared.queue.close();
                 return Err(error);
             }
         };
-        let ids = [writer.thread().id(), keeper.thread().id()];
-        let threads = Mutex::new(vec![keeper, writer]);
+        let ids = [writer.thread().id(), maintenance.thread().id()];
+        let threads = Mutex::new(vec![maintenance, writer]);
         Ok(Wal { owner: Arc::new(Owner { shared, ids, threads }) })
     }
 
     /// The log of one group, empty when it is not known. All handles of a tag share one log.
     ///
     /// # Errors
-    /// `Closed`, or what the log failed with.
+    /// `Closed`, or the log's fatal error.
     pub fn log(&self, tag: Tag) -> Result<Log> {
         let shared = &self.owner.shared;
         shared.queue.check()?;
         let mut groups = shared.groups.lock();
-        let new = || Arc::new(Group::new(tag, Contents::blank(shared.ledger.clone())));
+        let new = || Arc::new(Group::new(tag, Contents::empty(shared.totals.clone())));
         let group = groups.entry(tag).or_insert_with(new).clone();
         shared.group_count.fetch_max(groups.len() as u64, Ordering::Relaxed);
         Ok(Log::new(shared.clone(), group))
     }
 
-    /// The logs that hold something, in order.
+    /// The tags of the non-empty logs, sorted.
     pub fn tags(&self) -> Vec<Tag> {
         let groups = self.owner.shared.groups();
-        let held = groups.iter().filter(|group| !group.lock().is_blank());
-        let mut tags: Vec<Tag> = held.map(|group| group.tag).collect();
+        let non_empty = groups.iter().filter(|group| !group.lock().is_empty());
+        let mut tags: Vec<Tag> = non_empty.map(|group| group.tag).collect();
         tags.sort_unstable();
         tags
     }
 
-    /// Whether more waits for the disk than `Options::queue_bytes`. Nothing is refused then, as Raft
-    /// takes a refused write for a broken disk: whoever proposes new entries should ask first and
-    /// answer `Overloaded`.
+    /// Whether the queue exceeds `Options::queue_bytes`. Writes are still accepted, since Raft treats a rejection as a
+    /// disk failure. Check this before proposing entries, and return `Overloaded`.
     pub fn pressure(&self) -> bool {
         self.owner.shared.queue.pressure()
     }
@@ -246,7 +242,7 @@ impl Wal {
         if self.is_full() { Default::default() } else { self.owner.shared.queue.stalled_for() }
     }
 
-    /// Starts a write and a sync unless one is pending, so that [`stalled_for`](Wal::stalled_for) holds for an idle log too.
+    /// Starts a write and a sync unless one is pending, so that [`stalled_for`](Wal::stalled_for) covers an idle log.
     pub fn probe(&self) {
         if !self.is_full() && self.stalled_for().is_zero() {
             self.owner.shared.barrier(Box::new(|_| {}));
@@ -258,20 +254,20 @@ impl Wal {
         self.owner.shared.queue.latency()
     }
 
-    /// Whether the disk had no room for another segment when the log last looked, which it does four
-    /// times a second until there is. Nothing is refused then: what was allocated before, three quarters
-    /// of a segment as a rule, goes on being written, and what needs more waits for room or for the end
-    /// of the log. Whoever proposes new entries should ask first and answer `StorageFull`, so that what
-    /// is [left](Wal::left) is there for votes and purges. It ends by itself, when room is given back or
-    /// when purges free segments.
+    /// Whether the last attempt to allocate a segment found the disk full. It is retried four times a second, and
+    /// succeeds once space is freed, including by purges.
+    ///
+    /// Writes continue into preallocated space, usually three quarters of a segment, and then wait until there is space
+    /// or the log closes. Check this before proposing entries, and return `StorageFull`, to keep the
+    /// [remaining space](Wal::left) for votes and purges.
     pub fn is_full(&self) -> bool {
-        self.owner.shared.room.is_full()
+        self.owner.shared.space.is_full()
     }
 
-    /// Bytes that can still be written, beyond what waits, without another segment.
+    /// The space left in the active segment after the queued records.
     pub fn left(&self) -> u64 {
         let shared = &self.owner.shared;
-        shared.segments.rest().saturating_sub(shared.queue.bytes() as u64)
+        shared.segments.remaining().saturating_sub(shared.queue.bytes() as u64)
     }
 
     /// The size of the segment that is being written, in bytes.
@@ -287,24 +283,23 @@ impl Wal {
     /// Returns to the segment size that suits the live bytes, and frees larger spare files in the background.
     pub fn shrink(&self) {
         self.owner.shared.grown_to.store(0, Ordering::Release);
-        self.owner.shared.keeper.tidy();
+        self.owner.shared.maintenance.collect_garbage();
     }
 
-    /// Sees to it that there is a segment on disk, so that a log that was never written to can be told from
-    /// one that was lost. Blocks.
+    /// Ensures that a segment exists, so that an unused log can be distinguished from a lost one. Blocks.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room for one; `Closed`, or what the log failed with.
+    /// `StorageFull`, `Closed`, or the log's fatal error.
     pub fn establish(&self) -> Result<()> {
         let shared = &self.owner.shared;
         if shared.segments.total().0 > 0 {
             return Ok(());
         }
-        let (tell, told) = channel();
-        // Nobody listens any more when there was no room.
-        shared.barrier(Box::new(move |result| drop(tell.send(result))));
+        let (sender, receiver) = channel();
+        // The receiver is gone if the disk was full.
+        shared.barrier(Box::new(move |result| drop(sender.send(result))));
         loop {
-            match told.recv_timeout(LOOK) {
+            match receiver.recv_timeout(POLL_INTERVAL) {
                 Ok(result) => return result,
                 Err(RecvTimeoutError::Timeout) if !self.is_full() => {}
                 Err(RecvTimeoutError::Timeout) => {
@@ -322,14 +317,12 @@ impl Wal {
         }
     }
 
-    /// What the log failed with, if it did. It takes no more writes then: close it and open it again,
-    /// which finds out what is on disk.
+    /// The log's fatal error, if any. Writes then fail until the log is closed and reopened, which runs recovery.
     pub fn failure(&self) -> Option<Error> {
         self.owner.shared.queue.failure()
     }
 
-    /// How much disk the log takes, for whoever trims logs to a budget. Cheap, however many groups
-    /// there are.
+    /// The disk usage. The cost is independent of the number of groups.
     pub fn usage(&self) -> Usage {
         let shared = &self.owner.shared;
         let (segments, bytes) = shared.segments.total();
@@ -337,38 +330,36 @@ impl Wal {
             segments,
             bytes,
             spare_bytes: shared.segments.spares().1,
-            live_bytes: shared.ledger.bytes(),
+            live_bytes: shared.totals.bytes(),
             garbage_bytes: shared.garbage(),
-            entries: shared.ledger.entries(),
+            entries: shared.totals.entries(),
         }
     }
 
     /// Begins to [close](Wal::close), without waiting for it.
     pub fn end(&self) {
-        self.owner.end();
+        self.owner.begin_close();
     }
 
-    /// Writes and syncs what is queued, then ends the threads. Every later call answers `Closed`, and
-    /// another `close` what the first one did. On a full disk it does not wait for room: what needs
-    /// more than there is is answered `StorageFull`.
+    /// Syncs the queued records and stops the threads. Later calls return `Closed`, except that `close` repeats its
+    /// result. Does not wait for disk space: queued writes that need more fail with `StorageFull`.
     ///
     /// # Errors
-    /// What the log failed with, if it did; `StorageFull` when the disk had no room for something that
-    /// was queued; `WouldDeadlock` in a callback of the log.
+    /// The log's fatal error; `StorageFull` when queued records did not fit; `WouldDeadlock` in a log callback.
     pub fn close(&self) -> Result<()> {
         self.owner.close()
     }
 }
 
 impl Owner {
-    fn end(&self) {
-        self.shared.keeper.stop();
+    fn begin_close(&self) {
+        self.shared.maintenance.stop();
         self.shared.queue.close();
-        self.shared.room.end();
+        self.shared.space.close();
     }
 
     fn close(&self) -> Result<()> {
-        self.end();
+        self.begin_close();
         if self.ids.contains(&thread::current().id()) {
             return Err(Error::new(
                 Kind::WouldDeadlock,
@@ -396,19 +387,18 @@ impl Drop for Owner {
 }
 
 impl Shared {
-    /// All groups, at this moment.
     fn groups(&self) -> Vec<Arc<Group>> {
         self.groups.lock().values().cloned().collect()
     }
 
     /// The size of the next segment. It does not follow purges, so that a busy log keeps recycling its files.
     fn segment_size(&self) -> u64 {
-        let size = self.segment_size_for(self.ledger.bytes());
+        let size = self.segment_size_for(self.totals.bytes());
         self.grown_to.fetch_max(size, Ordering::AcqRel).max(size)
     }
 
     fn segment_size_for(&self, live_bytes: u64) -> u64 {
-        // Each group's marks are rewritten in padded batches, which must not count as excess garbage.
+        // Each group's metadata records are rewritten in padded batches, which must not count as excess garbage.
         let padding = self.group_count.load(Ordering::Relaxed) * (4 * ALIGNMENT) as u64;
         self.options.segment_size(live_bytes + padding)
     }
@@ -423,29 +413,29 @@ impl Shared {
         Ok(found)
     }
 
-    /// Bytes of the segments that are neither alive nor still to be written.
+    /// Segment bytes that are neither live nor still writable.
     fn garbage(&self) -> u64 {
-        let used = self.segments.total().1.saturating_sub(self.segments.rest());
-        used.saturating_sub(self.ledger.bytes())
+        let used = self.segments.total().1.saturating_sub(self.segments.remaining());
+        used.saturating_sub(self.totals.bytes())
     }
 
-    /// Stops all writing and tells everyone who waits, these among them.
+    /// Stops all writing, and fails `ops` and all queued operations.
     fn fail(&self, error: &Error, ops: Vec<Op>) {
         tracing::error!(%error, "the log failed and rejects writes until reopened");
         let (failure, waiting) = self.queue.fail(Failure::new(error));
-        self.room.end();
+        self.space.close();
         for op in ops.into_iter().chain(waiting) {
-            op.tell(Err(failure.error()));
+            op.complete(Err(failure.error()));
         }
     }
 
-    /// Calls back when everything queued so far is durable, and a batch made after this call.
+    /// Calls back once everything queued so far is durable, along with a batch written after this call.
     fn barrier(&self, done: Done) {
         let mut done = Some(done);
         let added = self.queue.open().and_then(|queue| {
             queue.add(None, &mut done, |batch| {
                 batch.force();
-                batch.mark_upkeep();
+                batch.set_maintenance();
                 Ok(Effect::None)
             })
         });

@@ -3,36 +3,32 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 const MIB: usize = 1 << 20;
 
-/// How large the parts of the log may grow.
+/// The configuration of the log.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The full size of a segment file in bytes, 4 KiB to 1 GiB. A batch that is larger gets a segment of
-    /// its own. Default 64 MiB. It may change from one opening to the next.
+    /// its own. Default 64 MiB. It may change between opens.
     pub segment_bytes: u64,
     /// The size of a segment while the log is small. Segments grow with the live bytes, up to `segment_bytes`.
     /// Default: all segments have the full size.
     pub min_segment_bytes: u64,
-    /// A new segment file is filled with zeroes ahead of its time, which makes the sync of small batches faster, unless the
-    /// log grows by so many bytes a second: then the disk has better to do. Default 8 MiB.
+    /// The log's growth rate, in bytes per second, above which new segments are not zero-filled in advance. Zero-filling
+    /// speeds up small syncs but uses disk bandwidth. Default 8 MiB.
     pub hurry_bytes: u64,
-    /// The newest entries of all groups, up to this many bytes, stay in memory; those still queued
-    /// come on top. Default 64 MiB.
+    /// The size of the cache of all groups' newest entries, excluding queued ones. Default 64 MiB.
     pub cache_bytes: usize,
-    /// When more than this many bytes wait for the disk, [`Wal::pressure`](super::Wal::pressure) says
-    /// so. Default 64 MiB.
+    /// The queue size above which [`Wal::pressure`](super::Wal::pressure) is true. Default 64 MiB.
     pub queue_bytes: usize,
     /// A batch takes no more operations once it is that large, in bytes. Default 4 MiB.
     pub batch_bytes: usize,
-    /// The most bytes of the segments that may be garbage: neither alive, nor still to be written. As
-    /// long as there is more, what is alive in the oldest segment is written again at the end of the
-    /// log, and its file is freed. So what an old entry that is kept pins on disk has this bound, but for
-    /// what no packing avoids: at the end of each segment there is no room for another batch. The less it
-    /// is beside what is alive, the more often that is written again: (live bytes) / (this) times for
-    /// each byte of garbage. Less than two segments count as two. Default 1 GiB.
+    /// The limit on segment bytes that are neither live nor still writable. Above it, the oldest segment's live records
+    /// are rewritten and its file is freed. This bounds the space that an old entry can pin, except for segment tails
+    /// too small for a batch. Each byte of garbage causes (live bytes) / (limit) rewritten bytes. The effective minimum
+    /// is two segments. Default 1 GiB.
     pub garbage_bytes: u64,
     /// Where the log publishes the sequence number after its last synced batch, before it acknowledges that batch.
     pub sequence: Arc<AtomicU64>,
@@ -57,10 +53,10 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The garbage that there may be, in bytes, while segments have this size.
+    /// The effective garbage limit for this segment size.
     pub(super) fn garbage_bound(&self, segment_size: u64) -> u64 {
-        let least = 2 * segment_size;
-        if segment_size < self.segment_bytes { least } else { self.garbage_bytes.max(least) }
+        let min = 2 * segment_size;
+        if segment_size < self.segment_bytes { min } else { self.garbage_bytes.max(min) }
     }
 
     /// The segment size for a log with this many live bytes.
@@ -71,14 +67,11 @@ impl Options {
 
     pub(super) fn check(&self) -> Result<()> {
         if !(4096..=1 << 30).contains(&self.segment_bytes) {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "log segment size must be 4 KiB to 1 GiB",
-            )
-            .with("segment_bytes", self.segment_bytes));
+            return Err(Error::invalid_argument("log segment size must be 4 KiB to 1 GiB")
+                .with("segment_bytes", self.segment_bytes));
         }
         if self.batch_bytes > 1 << 30 {
-            return Err(Error::new(Kind::InvalidArgument, "log batch size must be at most 1 GiB")
+            return Err(Error::invalid_argument("log batch size must be at most 1 GiB")
                 .with("batch_bytes", self.batch_bytes));
         }
         Ok(())

@@ -14,19 +14,19 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::Done;
 use super::batch::{Batch, Op, Waiter};
-use super::group::{Effect, Group, Mark};
+use super::group::{Effect, Group, MetaRecord};
 use super::record::{Action, Frame, Tag};
 use crate::types::{Condvar, Error, Kind, Result};
 
-/// Buffers kept for the next batches, and how large they may be.
+/// The maximum number and size of pooled buffers.
 const BUFFERS: usize = 2;
 const BUFFER_BYTES: usize = 4 << 20;
 /// After this long without a batch, committed positions are written on their own.
 const IDLE: Duration = Duration::from_millis(500);
-/// For how long an idle log's last sync says how fast the disk is.
+/// How long the last sync counts towards an idle log's latency.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// Why the log takes no more writes: given to every caller from then on.
+/// The fatal error that all later calls receive.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     kind: Kind,
@@ -51,7 +51,7 @@ enum Phase {
     Failed(Failure),
 }
 
-/// What the writer is to do next.
+/// The writer's next action.
 #[derive(Debug)]
 pub(super) enum Next {
     /// Write this batch.
@@ -67,7 +67,7 @@ pub(super) enum Next {
 pub(super) struct Queue {
     state: Mutex<State>,
     wake: Condvar,
-    /// Whether the phase is open, to be seen without the lock.
+    /// Whether the phase is `Open`; readable without the lock.
     is_open: AtomicBool,
     bytes: AtomicUsize,
     batch_bytes: usize,
@@ -79,8 +79,8 @@ struct State {
     phase: Phase,
     batches: VecDeque<Batch>,
     next_number: u64,
-    /// Committed positions that go out with the next batch behind which none waits: by then all
-    /// entries that they speak of are on disk or in that batch.
+    /// Committed positions, written with the next batch that empties the queue. By then, all entries that they cover
+    /// are on disk or in that batch.
     committed: BTreeMap<Tag, (Arc<Group>, Bytes)>,
     /// Whether the writer waits without a timeout, so that a committed position must wake it.
     parked: bool,
@@ -91,7 +91,7 @@ struct State {
     last_sync: Option<(Instant, Duration)>,
 }
 
-/// The queue while it takes operations, locked.
+/// A lock guard on the open queue.
 pub(super) struct Open<'a> {
     queue: &'a Queue,
     state: MutexGuard<'a, State>,
@@ -120,7 +120,7 @@ impl Queue {
         }
     }
 
-    /// Whether more waits than should: callers are asked to hold back, but nothing is refused.
+    /// Whether the queue exceeds its bound. Callers should back off, but nothing is rejected.
     pub fn pressure(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) > self.bound
     }
@@ -131,7 +131,7 @@ impl Queue {
     }
 
     /// Records a sync that has just ended.
-    pub fn note_sync(&self, took: Duration) {
+    pub fn record_sync(&self, took: Duration) {
         self.state.lock().last_sync = Some((Instant::now(), took));
     }
 
@@ -141,21 +141,21 @@ impl Queue {
         self.stalled_for().max(last.map_or(Duration::ZERO, |(_, took)| took))
     }
 
-    /// Bytes that wait for the disk.
+    /// The queued bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// # Errors
-    /// `Closed`, or what the log failed with.
+    /// `Closed`, or the log's fatal error.
     pub fn check(&self) -> Result<()> {
         if self.is_open.load(Ordering::Acquire) { Ok(()) } else { self.open().map(drop) }
     }
 
-    /// Locks the queue to add something.
+    /// Locks the queue for appending.
     ///
     /// # Errors
-    /// `Closed`, or what the log failed with.
+    /// `Closed`, or the log's fatal error.
     pub fn open(&self) -> Result<Open<'_>> {
         let state = self.state.lock();
         match &state.phase {
@@ -165,13 +165,13 @@ impl Queue {
         }
     }
 
-    /// Whether the writer would have to wait for something to do.
+    /// Whether the queue is open and empty.
     pub fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.batches.is_empty() && matches!(state.phase, Phase::Open)
     }
 
-    /// Waits for something to do.
+    /// Blocks until the writer has work.
     pub fn next(&self) -> Next {
         let (mut state, mut idle) = (self.state.lock(), false);
         loop {
@@ -205,14 +205,14 @@ impl Queue {
     fn take_committed(&self, state: &mut State, batch: &mut Batch) {
         let before = batch.bytes();
         for (tag, (group, committed)) in std::mem::take(&mut state.committed) {
-            let home = batch.push_frame(&Frame::plain(Action::Commit, tag, &committed));
-            let effect = Effect::Mark(Mark::Committed, home);
+            let extent = batch.push_frame(&Frame::plain(Action::Commit, tag, &committed));
+            let effect = Effect::MetaRecord(MetaRecord::Committed, extent);
             batch.ops.push(Op { group: Some(group), effect, done: None });
         }
         self.bytes.fetch_add(batch.bytes() - before, Ordering::Relaxed);
     }
 
-    /// The batch of that many bytes is done with; its buffer can be used again.
+    /// Accounts for a completed batch and recycles its buffer.
     pub fn finished(&self, bytes: usize, buffer: Vec<u8>) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         let mut state = self.state.lock();
@@ -222,7 +222,7 @@ impl Queue {
         }
     }
 
-    /// Takes no more operations; the writer ends when it has written what waits.
+    /// Rejects further operations. The writer exits after draining the queue.
     pub fn close(&self) {
         let mut state = self.state.lock();
         if let Phase::Open = state.phase {
@@ -232,8 +232,7 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// Takes no more operations, ever; returns why, which is what it failed with first, and those that
-    /// waited.
+    /// Fails the queue permanently. Returns the first failure and the pending operations.
     pub fn fail(&self, failure: Failure) -> (Failure, Vec<Op>) {
         let mut state = self.state.lock();
         let failure = match &state.phase {
@@ -249,7 +248,6 @@ impl Queue {
         (failure, batches.into_iter().flat_map(|batch| batch.ops).collect())
     }
 
-    /// What the log failed with.
     pub fn failure(&self) -> Option<Error> {
         match &self.state.lock().phase {
             Phase::Failed(failure) => Some(failure.error()),
@@ -266,8 +264,8 @@ impl State {
 }
 
 impl Open<'_> {
-    /// Adds an operation: `fill` puts its records into the batch. When `fill` fails it must have
-    /// put nothing there; nothing is added then, and `done` is left where it is.
+    /// Adds an operation, whose records `fill` appends to the batch. If `fill` fails, it must have appended nothing,
+    /// and `done` is not consumed.
     ///
     /// # Errors
     /// Those of `fill`.
@@ -291,7 +289,7 @@ impl Open<'_> {
         let effect = fill(batch)?;
         queue.bytes.fetch_add(batch.bytes() - before, Ordering::Relaxed);
         if let (Effect::Removed, Some(group)) = (&effect, group) {
-            // It would otherwise be written behind the removal and bring a log back to life.
+            // A committed position written after the removal would recreate the log.
             state.committed.remove(&group.tag);
         }
         batch.ops.push(Op { group: group.cloned(), effect, done: done.take().map(Waiter) });
@@ -300,7 +298,7 @@ impl Open<'_> {
         Ok(())
     }
 
-    /// Buffers a committed position, in the place of the group's last one. It is written with the next batch, or after `IDLE`.
+    /// Replaces the group's buffered committed position. It is written with the next batch, or after `IDLE`.
     pub fn set_committed(&mut self, group: &Arc<Group>, committed: Bytes) {
         self.state.committed.insert(group.tag, (group.clone(), committed));
         if self.state.parked {

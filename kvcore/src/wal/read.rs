@@ -2,32 +2,32 @@
 
 use bytes::Bytes;
 
-use super::group::{Home, Place, Source, Wanted};
-use super::record::{Action, Frame, HEADER, Position, Record, Tag};
+use super::group::{PlannedRead, Source};
+use super::record::{Action, Extent, Frame, HEADER, Location, Position, Record, Tag};
 use super::segment::Segments;
 use crate::types::{Error, Kind, Result};
 
-/// Neighbours on disk are read together up to about this many bytes.
+/// Adjacent records are read together up to about this many bytes.
 const RUN_BYTES: usize = 1 << 20;
 
-/// Reads the entries of `tag`'s log that were planned.
+/// Reads the planned entries of `tag`'s log.
 ///
 /// # Errors
-/// `Corruption` when the bytes on disk are not those that were written. As a log changes while it is
-/// read, an error is real only if the plan still holds.
-pub(super) fn fetch(segments: &Segments, tag: Tag, wanted: &[Wanted]) -> Result<Vec<Record>> {
-    let mut records = Vec::with_capacity(wanted.len());
-    let mut rest = wanted;
+/// `Corruption` when verification fails. The log may change concurrently, so an error counts only if the plan is
+/// still valid.
+pub(super) fn fetch(segments: &Segments, tag: Tag, planned: &[PlannedRead]) -> Result<Vec<Record>> {
+    let mut records = Vec::with_capacity(planned.len());
+    let mut rest = planned;
     while let Some((next, others)) = rest.split_first() {
         rest = match &next.source {
             Source::Memory(record) => {
                 records.push(record.clone());
                 others
             }
-            Source::Disk(home) => {
+            Source::Disk(extent) => {
                 let count = run_length(rest);
                 let (run, others) = rest.split_at(count);
-                fetch_run(segments, tag, *home, run, &mut records)?;
+                fetch_run(segments, tag, *extent, run, &mut records)?;
                 others
             }
         };
@@ -35,17 +35,18 @@ pub(super) fn fetch(segments: &Segments, tag: Tag, wanted: &[Wanted]) -> Result<
     Ok(records)
 }
 
-/// How many of the first entries lie behind each other in one segment. At least one.
-fn run_length(wanted: &[Wanted]) -> usize {
+/// The number of leading entries that are adjacent in one segment; at least one.
+fn run_length(planned: &[PlannedRead]) -> usize {
     let mut bytes = 0;
     let mut count = 0;
     let mut expected = None;
-    for next in wanted {
-        let Source::Disk(Home { place: Place::Stored { segment, at }, length }) = next.source
+    for next in planned {
+        let Source::Disk(Extent { location: Location::Stored { segment, at }, length }) =
+            next.source
         else {
             break;
         };
-        if expected.is_some_and(|place| place != (segment, at)) || bytes > RUN_BYTES {
+        if expected.is_some_and(|location| location != (segment, at)) || bytes > RUN_BYTES {
             break;
         }
         bytes += length as usize;
@@ -58,18 +59,18 @@ fn run_length(wanted: &[Wanted]) -> usize {
 fn fetch_run(
     segments: &Segments,
     tag: Tag,
-    start: Home,
-    run: &[Wanted],
+    start: Extent,
+    run: &[PlannedRead],
     records: &mut Vec<Record>,
 ) -> Result<()> {
-    let Place::Stored { segment: number, at } = start.place else {
+    let Location::Stored { segment: number, at } = start.location else {
         return Err(Error::internal("an entry is neither in memory nor on disk"));
     };
     let Some(segment) = segments.get(number) else {
         return Err(Error::internal("log entry is in a freed segment").with("segment", number));
     };
-    let length = run.iter().map(|wanted| match wanted.source {
-        Source::Disk(home) => home.length as usize,
+    let length = run.iter().map(|planned| match planned.source {
+        Source::Disk(extent) => extent.length as usize,
         Source::Memory(_) => 0,
     });
     let mut buffer = vec![0; length.sum()];
@@ -80,13 +81,13 @@ fn fetch_run(
     })?;
     let buffer = Bytes::from(buffer);
     let mut offset = 0;
-    for wanted in run {
-        let Some(record) = decode(&buffer, offset, tag, wanted.position) else {
+    for planned in run {
+        let Some(record) = decode(&buffer, offset, tag, planned.position) else {
             return Err(Error::new(Kind::Corruption, "log entry on disk is corrupt")
                 .with("file", segment.path.display())
                 .with("offset", at as usize + offset)
                 .with("group", tag.group)
-                .with("index", wanted.position.index));
+                .with("index", planned.position.index));
         };
         offset += HEADER + record.payload.len();
         records.push(record);
@@ -94,7 +95,7 @@ fn fetch_run(
     Ok(())
 }
 
-/// The entry at that offset, if it is the one that should be there.
+/// Decodes the entry at `offset`, if it has the expected tag and position.
 fn decode(buffer: &Bytes, offset: usize, tag: Tag, position: Position) -> Option<Record> {
     let (frame, _) = Frame::decode(buffer.get(offset..)?).ok()?;
     let is_entry = matches!(frame.action, Action::Entry | Action::Moved);

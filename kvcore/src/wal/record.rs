@@ -1,11 +1,11 @@
-//! The encoding of one operation on one group's log. See `docs/format.md` for the layout.
+//! The encoding and location of one operation on one group's log. See `docs/format.md` for the layout.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{GroupId, ReplicaId};
 
-/// Where an entry stands in its group's log: Raft's term, and the index, which grows by one.
+/// The Raft term and index of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Position {
     /// The term of the leader that made the entry.
@@ -17,41 +17,41 @@ pub struct Position {
 /// One entry of one group's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Where it stands.
+    /// The term and index.
     pub position: Position,
-    /// What it is, in the words of whoever appends it; the log only keeps it.
+    /// A caller-defined type, opaque to the log.
     pub kind: u8,
-    /// What it says; the log only keeps it. May be empty.
+    /// Opaque data; may be empty.
     pub payload: Bytes,
 }
 
-/// Whose log it is: a group, as seen by one replica of it. Replica ids are never used again, so a
-/// wiped or replaced replica can never pick up what another one wrote.
+/// Identifies a log by group and replica. Replica IDs are never reused, so a wiped or replaced replica cannot inherit
+/// another's records.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct Tag {
     /// The Raft group.
     pub group: GroupId,
-    /// The replica of it.
+    /// The replica.
     pub replica: ReplicaId,
 }
 
-/// What a record on disk does to its group's log.
+/// The type of a stored record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(super) enum Action {
-    /// Adds an entry behind the last one.
+    /// Appends an entry.
     Entry = 1,
     /// Replaces the vote.
     Vote = 2,
-    /// Drops the entries behind a position, or all of them.
+    /// Drops the entries after a position, or all of them.
     Truncate = 3,
-    /// Drops the entries up to and including a position, and remembers it as the floor.
+    /// Drops the entries up to and including a position, which becomes the purge position.
     Purge = 4,
     /// Replaces the committed position.
     Commit = 5,
-    /// Forgets the whole log.
+    /// Removes the whole log.
     Remove = 6,
-    /// A second copy of a live entry, made to free the segment of the first; moves nothing else.
+    /// A copy of a live entry, written to free the original's segment. It has no other effect.
     Moved = 7,
 }
 
@@ -77,23 +77,49 @@ pub(super) const HEADER: usize = 40;
 /// A record's bytes before its payload, checksum included.
 pub(super) type Header = [u8; HEADER];
 
-/// A record, taken apart.
+/// The start of a record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Location {
+    /// At an offset in a batch that is not yet on disk.
+    Queued { batch: u64, at: u32 },
+    /// At an offset in a segment.
+    Stored { segment: u64, at: u32 },
+}
+
+/// A record's location and length, including its header.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Extent {
+    pub location: Location,
+    pub length: u32,
+}
+
+impl Extent {
+    /// The segment, if the record is on disk.
+    pub fn segment(self) -> Option<u64> {
+        match self.location {
+            Location::Stored { segment, .. } => Some(segment),
+            Location::Queued { .. } => None,
+        }
+    }
+}
+
+/// A decoded record.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Frame<'a> {
     pub action: Action,
     pub tag: Tag,
     pub position: Position,
-    /// The entry's kind; of a truncation 1 when it keeps a position, 0 when it keeps nothing.
+    /// The entry's kind. For a truncation: 1 if it keeps a position, 0 if it keeps nothing.
     pub kind: u8,
     pub payload: &'a [u8],
 }
 
-/// Why bytes are no record or batch.
+/// The reason why a record or batch is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Damage(pub &'static str);
+pub(super) struct DecodeError(pub &'static str);
 
 impl<'a> Frame<'a> {
-    /// A record that speaks of no position.
+    /// A record without a position.
     pub fn plain(action: Action, tag: Tag, payload: &'a [u8]) -> Frame<'a> {
         Frame { action, tag, position: Position { term: 0, index: 0 }, kind: 0, payload }
     }
@@ -104,7 +130,7 @@ impl<'a> Frame<'a> {
         Frame { action, tag, position: *position, kind: *kind, payload }
     }
 
-    /// What goes before the payload. The payload must be shorter than 4 GiB.
+    /// Encodes the header. The payload must be shorter than 4 GiB.
     pub fn header(&self) -> Header {
         let mut header = [0; HEADER];
         header[4..8].copy_from_slice(&(self.payload.len() as u32).to_le_bytes());
@@ -120,21 +146,22 @@ impl<'a> Frame<'a> {
     }
 
     /// The first record of `bytes`, and what follows it. The checksum is verified.
-    pub fn decode(bytes: &'a [u8]) -> Result<(Frame<'a>, &'a [u8]), Damage> {
+    pub fn decode(bytes: &'a [u8]) -> Result<(Frame<'a>, &'a [u8]), DecodeError> {
         let Some((header, rest)) = bytes.split_first_chunk::<HEADER>() else {
-            return Err(Damage("log record is truncated"));
+            return Err(DecodeError("log record is truncated"));
         };
         let length = u32::from_le_bytes(field(header, 4)) as usize;
         let Some((payload, rest)) = rest.split_at_checked(length) else {
-            return Err(Damage("log record length exceeds the available data"));
+            return Err(DecodeError("log record length exceeds the available data"));
         };
         if checksum(header, payload) != u32::from_le_bytes(field(header, 0)) {
-            return Err(Damage("log record checksum mismatch"));
+            return Err(DecodeError("log record checksum mismatch"));
         }
         let [action, kind] = field(header, 8);
-        let action = Action::from_code(action).ok_or(Damage("a record has an unknown action"))?;
+        let action =
+            Action::from_code(action).ok_or(DecodeError("a record has an unknown action"))?;
         let group = GroupId::from_number(u32::from_le_bytes(field(header, 12)))
-            .ok_or(Damage("a record has an unknown group"))?;
+            .ok_or(DecodeError("a record has an unknown group"))?;
         let frame = Frame {
             action,
             tag: Tag { group, replica: ReplicaId(u64::from_le_bytes(field(header, 16))) },
@@ -149,14 +176,14 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Covers the header but for the checksum itself, then the payload.
+/// Covers the header except the checksum itself, then the payload.
 fn checksum(header: &Header, payload: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&header[4..]), payload)
 }
 
-/// `N` bytes at `at`; zeroes where `bytes` is too short, which no caller lets happen.
+/// `N` bytes at `at`. Callers must stay in bounds; otherwise this returns zeroes.
 pub(super) fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    debug_assert!(at + N <= bytes.len(), "a field lies inside its header");
+    debug_assert!(at + N <= bytes.len(), "field out of bounds");
     bytes.get(at..).and_then(|bytes| bytes.first_chunk::<N>()).copied().unwrap_or([0; N])
 }
 
@@ -180,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn every_action_reads_back_and_leaves_what_follows() {
+    fn every_action_round_trips_and_leaves_trailing_bytes() {
         for action in Action::ALL {
             for payload in [&b""[..], b"payload"] {
                 let frame = Frame { action, ..sample(payload) };
@@ -192,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_those_of_the_format() {
+    fn the_encoding_is_stable() {
         let stored = bytes(&sample(b"ab"));
         let expected = concat!(
             "02000000",         // length
@@ -208,12 +235,12 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_and_any_cut_is_found() {
+    fn any_bit_flip_or_truncation_is_detected() {
         let stored = bytes(&sample(b"payload"));
         for bit in 0..stored.len() * 8 {
-            let mut damaged = stored.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(Frame::decode(&damaged).is_err(), "bit {bit}");
+            let mut corrupt = stored.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(Frame::decode(&corrupt).is_err(), "bit {bit}");
         }
         for cut in 0..stored.len() {
             assert!(Frame::decode(&stored[..cut]).is_err(), "cut at {cut}");

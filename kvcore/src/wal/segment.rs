@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::batch::{ALIGNMENT, LAST_NUMBER};
+use super::batch::{ALIGNMENT, MAX_NUMBER};
 use super::disk::DiskFile;
 use super::record::field;
 use crate::types::{Error, Kind, Result};
@@ -24,20 +24,18 @@ pub(super) const DATA_START: u64 = ALIGNMENT as u64;
 pub(super) const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"DISTKVWL";
-const CHECKED: usize = 60;
+const CHECKSUM_OFFSET: usize = 60;
 
-/// The name of a segment.
 pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.log"))
 }
 
-/// The name of a file that waits to become a segment.
 pub(super) fn spare_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.free"))
 }
 
-/// The name of a segment on its way, when no spare was ready.
-pub(super) fn fresh_path(dir: &Path, number: u64) -> PathBuf {
+/// The temporary path of a new segment, used when no spare is ready.
+pub(super) fn temp_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.tmp"))
 }
 
@@ -45,10 +43,9 @@ pub(super) fn fresh_path(dir: &Path, number: u64) -> PathBuf {
 pub(super) fn parse_name(name: &str, extension: &str) -> Option<u64> {
     let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
     let number = u64::from_str_radix(digits, 16).ok()?;
-    (number <= LAST_NUMBER && format!("{number:016x}") == digits).then_some(number)
+    (number <= MAX_NUMBER && format!("{number:016x}") == digits).then_some(number)
 }
 
-/// What a segment says about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SegmentHeader {
     pub number: u64,
@@ -64,25 +61,26 @@ impl SegmentHeader {
         sector[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
         sector[16..24].copy_from_slice(&self.number.to_le_bytes());
         sector[24..32].copy_from_slice(&self.first_sequence.to_le_bytes());
-        let checksum = crc32c::crc32c(&sector[..CHECKED]);
-        sector[CHECKED..64].copy_from_slice(&checksum.to_le_bytes());
+        let checksum = crc32c::crc32c(&sector[..CHECKSUM_OFFSET]);
+        sector[CHECKSUM_OFFSET..64].copy_from_slice(&checksum.to_le_bytes());
         sector
     }
 
     /// Reads the first sector of the file called `path`.
     ///
     /// # Errors
-    /// `Corruption` when it is no header; `Unsupported` when a newer version wrote it.
+    /// `Corruption` when the header is invalid; `Unsupported` when a newer version wrote it.
     pub fn read(file: &dyn DiskFile, path: &Path) -> Result<SegmentHeader> {
-        let damaged = |why| Error::new(Kind::Corruption, why).with("file", path.display());
+        let corrupt = |why| Error::new(Kind::Corruption, why).with("file", path.display());
         let mut sector = [0; ALIGNMENT];
         if file.size()? < DATA_START {
-            return Err(damaged("a log segment is shorter than its header"));
+            return Err(corrupt("a log segment is shorter than its header"));
         }
         file.read_exact_at(&mut sector, 0)?;
-        let checksum = u32::from_le_bytes(field(&sector, CHECKED));
-        if field::<8>(&sector, 0) != MAGIC || crc32c::crc32c(&sector[..CHECKED]) != checksum {
-            return Err(damaged("log segment header is corrupt"));
+        let checksum = u32::from_le_bytes(field(&sector, CHECKSUM_OFFSET));
+        if field::<8>(&sector, 0) != MAGIC || crc32c::crc32c(&sector[..CHECKSUM_OFFSET]) != checksum
+        {
+            return Err(corrupt("log segment header is corrupt"));
         }
         let version = u32::from_le_bytes(field(&sector, 8));
         if version > FORMAT_VERSION {
@@ -98,8 +96,8 @@ impl SegmentHeader {
             number: u64::from_le_bytes(field(&sector, 16)),
             first_sequence: u64::from_le_bytes(field(&sector, 24)),
         };
-        if header.first_sequence > LAST_NUMBER {
-            return Err(damaged("first batch number of a log segment exceeds the maximum"));
+        if header.first_sequence > MAX_NUMBER {
+            return Err(corrupt("first batch number of a log segment exceeds the maximum"));
         }
         Ok(header)
     }
@@ -113,11 +111,11 @@ pub(super) struct Segment {
     pub path: PathBuf,
     /// Bytes it takes on disk.
     pub size: u64,
-    /// The ledger's churn when it was begun; 0 when that was before the log was opened.
-    pub churn: u64,
+    /// The log's total of written and obsoleted bytes when the segment was started; 0 for a recovered segment.
+    pub changed_bytes_at_start: u64,
 }
 
-/// A file that waits to become a segment: zeroes, or a segment that nobody needs any more.
+/// A file ready to become a segment: preallocated or recycled.
 #[derive(Debug)]
 pub(super) struct Spare {
     pub file: Arc<dyn DiskFile>,
@@ -128,90 +126,88 @@ pub(super) struct Spare {
 /// All segments of a log, and the spares.
 #[derive(Debug)]
 pub(super) struct Segments {
-    known: RwLock<Known>,
-    /// The oldest segment that must be there; every batch says so.
+    table: RwLock<SegmentTable>,
+    /// The oldest required segment, recorded in every batch.
     oldest: AtomicU64,
     /// Bytes of the active segment that are not written yet.
-    rest: AtomicU64,
+    remaining: AtomicU64,
     spares: Mutex<VecDeque<Spare>>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct SegmentTable {
     by_number: BTreeMap<u64, Arc<Segment>>,
-    /// Nothing is written any more to a segment below this one.
+    /// Segments below this number are closed.
     active: u64,
 }
 
 impl Segments {
-    /// The segments found on disk; nothing is written to any of them. The next one gets number `next`.
+    /// Starts with the recovered segments, all closed. The next segment gets the number `next`.
     pub fn new(found: BTreeMap<u64, Arc<Segment>>, spares: VecDeque<Spare>, next: u64) -> Segments {
         let oldest = found.keys().next().copied().unwrap_or(next);
         Segments {
             oldest: AtomicU64::new(oldest),
-            rest: AtomicU64::new(0),
-            known: RwLock::new(Known { by_number: found, active: next }),
+            remaining: AtomicU64::new(0),
+            table: RwLock::new(SegmentTable { by_number: found, active: next }),
             spares: Mutex::new(spares),
         }
     }
 
     /// A segment, unless it was freed.
     pub fn get(&self, number: u64) -> Option<Arc<Segment>> {
-        self.known.read().by_number.get(&number).cloned()
+        self.table.read().by_number.get(&number).cloned()
     }
 
-    /// The oldest segment that must be there.
+    /// The oldest required segment.
     pub fn oldest(&self) -> u64 {
         self.oldest.load(Ordering::Acquire)
     }
 
-    /// Nothing up to and including that segment is needed any more. The next batch will say so, and
-    /// when it is durable the files can go.
+    /// Releases the segments up to and including `number`. Their files can be freed once the next batch is durable.
     pub fn release_through(&self, number: u64) {
         let after = number.saturating_add(1);
-        // Their numbers may have a gap: one in which nothing was may be lost.
-        let next = self.known.read().by_number.range(after..).next().map(|(next, _)| *next);
+        // The numbers may have a gap, since an empty segment may be lost.
+        let next = self.table.read().by_number.range(after..).next().map(|(next, _)| *next);
         self.oldest.fetch_max(next.unwrap_or(after), Ordering::AcqRel);
     }
 
-    /// Adds the segment that all writing goes to from now on.
+    /// Adds a segment and makes it the active one.
     pub fn activate(&self, segment: Arc<Segment>) {
-        let mut known = self.known.write();
-        known.active = segment.number;
-        known.by_number.insert(segment.number, segment);
+        let mut table = self.table.write();
+        table.active = segment.number;
+        table.by_number.insert(segment.number, segment);
     }
 
-    /// Those that nothing is written to any more, oldest first.
+    /// The closed segments, oldest first.
     pub fn closed(&self) -> Vec<Arc<Segment>> {
-        let known = self.known.read();
-        known.by_number.range(..known.active).map(|(_, segment)| segment.clone()).collect()
+        let table = self.table.read();
+        table.by_number.range(..table.active).map(|(_, segment)| segment.clone()).collect()
     }
 
-    /// Forgets a segment; who reads from it still can.
-    pub fn forget(&self, number: u64) {
-        self.known.write().by_number.remove(&number);
+    /// Unregisters a segment. Current readers keep their handles.
+    pub fn remove(&self, number: u64) {
+        self.table.write().by_number.remove(&number);
     }
 
-    /// How many there are, and their bytes together.
+    /// The number of segments and their total size.
     pub fn total(&self) -> (usize, u64) {
-        let known = self.known.read();
-        (known.by_number.len(), known.by_number.values().map(|segment| segment.size).sum())
+        let table = self.table.read();
+        (table.by_number.len(), table.by_number.values().map(|segment| segment.size).sum())
     }
 
     /// The size of the active segment; 0 before the first write.
     pub fn active_size(&self) -> u64 {
-        let known = self.known.read();
-        known.by_number.get(&known.active).map_or(0, |segment| segment.size)
+        let table = self.table.read();
+        table.by_number.get(&table.active).map_or(0, |segment| segment.size)
     }
 
     /// Bytes of the active segment that are not written yet.
-    pub fn rest(&self) -> u64 {
-        self.rest.load(Ordering::Relaxed)
+    pub fn remaining(&self) -> u64 {
+        self.remaining.load(Ordering::Relaxed)
     }
 
-    /// So many bytes of the active segment are not written yet.
-    pub fn set_rest(&self, bytes: u64) {
-        self.rest.store(bytes, Ordering::Relaxed);
+    pub fn set_remaining(&self, bytes: u64) {
+        self.remaining.store(bytes, Ordering::Relaxed);
     }
 
     /// Takes a spare of at least that size.
@@ -231,12 +227,11 @@ impl Segments {
         self.spares.lock().iter().any(|spare| spare.size >= size)
     }
 
-    /// Adds a spare.
     pub fn add_spare(&self, spare: Spare) {
         self.spares.lock().push_back(spare);
     }
 
-    /// How many spares there are, and their bytes together.
+    /// The number of spares and their total size.
     pub fn spares(&self) -> (usize, u64) {
         let spares = self.spares.lock();
         (spares.len(), spares.iter().map(|spare| spare.size).sum())
@@ -257,14 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn a_header_reads_back_and_any_flipped_bit_of_it_is_found() {
+    fn a_header_round_trips_and_any_bit_flip_is_detected() {
         let header = SegmentHeader { number: 3, first_sequence: 1 << 33 };
         let sector = header.encode();
         assert_eq!(header_of(&sector).unwrap(), header);
         for bit in 0..64 * 8 {
-            let mut damaged = sector;
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(header_of(&damaged).unwrap_err().kind(), Kind::Corruption, "bit {bit}");
+            let mut corrupt = sector;
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(header_of(&corrupt).unwrap_err().kind(), Kind::Corruption, "bit {bit}");
         }
         assert_eq!(header_of(&sector[..511]).unwrap_err().kind(), Kind::Corruption);
     }
@@ -273,13 +268,13 @@ mod tests {
     fn a_newer_version_is_unsupported() {
         let mut sector = SegmentHeader { number: 3, first_sequence: 1 }.encode();
         sector[8] = 2;
-        let checksum = crc32c::crc32c(&sector[..CHECKED]);
-        sector[CHECKED..64].copy_from_slice(&checksum.to_le_bytes());
+        let checksum = crc32c::crc32c(&sector[..CHECKSUM_OFFSET]);
+        sector[CHECKSUM_OFFSET..64].copy_from_slice(&checksum.to_le_bytes());
         assert_eq!(header_of(&sector).unwrap_err().kind(), Kind::Unsupported);
     }
 
     #[test]
-    fn only_the_names_we_give_are_ours() {
+    fn only_canonical_file_names_are_parsed() {
         let name = |path: PathBuf| path.file_name().unwrap().to_str().unwrap().to_owned();
         let dir = Path::new("dir");
         assert_eq!(parse_name(&name(segment_path(dir, 255)), "log"), Some(255));
@@ -297,12 +292,12 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_that_must_be_there_is_one_that_is() {
+    fn the_oldest_required_segment_skips_gaps() {
         let dir = tempfile::tempdir().unwrap();
         let segment = |number| {
             let path = segment_path(dir.path(), number);
             let file = RealDisk.create(&path).unwrap();
-            (number, Arc::new(Segment { number, file, path, size: 0, churn: 0 }))
+            (number, Arc::new(Segment { number, file, path, size: 0, changed_bytes_at_start: 0 }))
         };
         // Number 2 held nothing, and was lost.
         let segments = Segments::new([1, 3].map(segment).into(), VecDeque::new(), 4);

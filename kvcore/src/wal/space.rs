@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use crate::types::Condvar;
 
-/// How long after finding the disk full to look again.
+/// The retry interval on a full disk.
 pub(super) const RETRY: Duration = Duration::from_millis(250);
 
-/// What the writer, the keeper and whoever asks know about it.
+/// Disk space state, shared by the writer, the maintenance thread and callers.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct DiskSpace {
     state: Mutex<State>,
     changed: Condvar,
     full: AtomicBool,
@@ -23,38 +23,37 @@ pub(super) struct Room {
 
 #[derive(Debug, Default)]
 struct State {
-    wanted: Option<u64>,
-    /// Grows with each find.
-    finds: u64,
-    /// There was a file, but no room to name it.
-    unnamed: bool,
-    ended: bool,
+    requested_size: Option<u64>,
+    /// Incremented whenever a spare is available.
+    generation: u64,
+    /// The writer has a file, but no space to rename it.
+    rename_failed: bool,
+    closed: bool,
 }
 
-impl Room {
-    /// Whether there was no room when somebody last looked.
+impl DiskSpace {
+    /// Whether the last attempt found the disk full.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
     }
 
     /// The size of the file that the writer waits for, in bytes.
-    pub fn wanted(&self) -> Option<u64> {
-        self.state.lock().wanted
+    pub fn requested_size(&self) -> Option<u64> {
+        self.state.lock().requested_size
     }
 
-    /// There is no room for another file.
-    pub fn lack(&self) {
+    pub fn set_full(&self) {
         if !self.full.swap(true, Ordering::AcqRel) {
             tracing::warn!("no disk space for the next log segment; free some space");
         }
     }
 
-    /// There is a file of that size, ready to become a segment.
-    pub fn found(&self, size: u64) {
+    /// Reports that a spare of this size is available.
+    pub fn spare_ready(&self, size: u64) {
         let mut state = self.state.lock();
-        state.finds += 1;
-        if !state.unnamed
-            && state.wanted.is_none_or(|wanted| size >= wanted)
+        state.generation += 1;
+        if !state.rename_failed
+            && state.requested_size.is_none_or(|requested_size| size >= requested_size)
             && self.full.swap(false, Ordering::AcqRel)
         {
             tracing::info!("disk space is available for the log again");
@@ -62,47 +61,45 @@ impl Room {
         self.changed.notify_all();
     }
 
-    /// How many files were found so far. To be asked before looking for one, so that none is missed.
-    pub fn finds(&self) -> u64 {
-        self.state.lock().finds
+    /// Read this before looking for a spare, to avoid a lost wakeup.
+    pub fn generation(&self) -> u64 {
+        self.state.lock().generation
     }
 
-    /// The writer will wait for a file of that size, or, if it has one that is `unnamed`, for room to name it.
-    pub fn want(&self, size: u64, unnamed: bool) {
+    /// Registers the writer's need for a file of this size or, if `rename_failed`, for space to rename one.
+    pub fn request(&self, size: u64, rename_failed: bool) {
         let mut state = self.state.lock();
-        (state.wanted, state.unnamed) = (Some(size), unnamed);
-        self.lack();
+        (state.requested_size, state.rename_failed) = (Some(size), rename_failed);
+        self.set_full();
     }
 
-    /// Waits until more files were found than `finds`; whether the log still goes on.
-    pub fn wait(&self, finds: u64) -> bool {
+    /// Waits for the generation to change. Returns whether the log is still open.
+    pub fn wait(&self, generation: u64) -> bool {
         let mut state = self.state.lock();
-        while state.finds == finds && !state.ended {
+        while state.generation == generation && !state.closed {
             self.changed.wait(&mut state);
         }
-        state.wanted = None;
-        !state.ended
+        state.requested_size = None;
+        !state.closed
     }
 
-    /// Waits for a moment, as there is a file and no room to name it: only trying again tells when there is.
-    /// Whether the log still goes on.
-    pub fn wait_unnamed(&self) -> bool {
+    /// Waits one retry interval, since only a retry shows whether a rename has space. Returns whether the log is open.
+    pub fn wait_to_retry_rename(&self) -> bool {
         let mut state = self.state.lock();
         let end = Instant::now() + RETRY;
         let left = || end.saturating_duration_since(Instant::now());
-        while !state.ended && !self.changed.wait_for(&mut state, left()) {}
-        state.wanted = None;
-        !state.ended
+        while !state.closed && !self.changed.wait_for(&mut state, left()) {}
+        state.requested_size = None;
+        !state.closed
     }
 
-    /// The writer has what it waited for.
-    pub fn named(&self) {
-        self.state.lock().unnamed = false;
+    pub fn rename_succeeded(&self) {
+        self.state.lock().rename_failed = false;
     }
 
-    /// Nobody waits any more, nor will.
-    pub fn end(&self) {
-        self.state.lock().ended = true;
+    /// Cancels current and future waits.
+    pub fn close(&self) {
+        self.state.lock().closed = true;
         self.changed.notify_all();
     }
 }
@@ -112,51 +109,51 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_for_less_than_is_wanted_is_none() {
-        let room = Room::default();
-        assert!(!room.is_full());
-        let finds = room.finds();
-        room.want(1000, false);
-        assert!(room.is_full());
-        room.found(999);
-        assert!(room.is_full());
-        assert!(room.wait(finds), "but it is worth a look");
-        room.want(1000, false);
-        room.found(1000);
-        assert!(!room.is_full());
+    fn a_spare_that_is_too_small_leaves_the_disk_full() {
+        let space = DiskSpace::default();
+        assert!(!space.is_full());
+        let generation = space.generation();
+        space.request(1000, false);
+        assert!(space.is_full());
+        space.spare_ready(999);
+        assert!(space.is_full());
+        assert!(space.wait(generation), "the writer still wakes up");
+        space.request(1000, false);
+        space.spare_ready(1000);
+        assert!(!space.is_full());
     }
 
     #[test]
-    fn a_find_between_the_look_and_the_wait_is_not_missed() {
-        let room = Room::default();
-        let finds = room.finds();
-        room.found(10);
-        room.want(10, false);
-        assert!(room.wait(finds));
+    fn a_wakeup_before_the_wait_is_not_lost() {
+        let space = DiskSpace::default();
+        let generation = space.generation();
+        space.spare_ready(10);
+        space.request(10, false);
+        assert!(space.wait(generation));
     }
 
     #[test]
-    fn a_file_that_cannot_be_named_is_no_room() {
-        let room = Room::default();
-        room.want(10, true);
-        room.found(10);
-        assert!(room.is_full());
-        assert!(room.wait_unnamed());
-        room.found(10);
-        assert!(room.is_full());
-        room.named();
-        room.found(10);
-        assert!(!room.is_full());
+    fn the_disk_stays_full_until_the_rename_succeeds() {
+        let space = DiskSpace::default();
+        space.request(10, true);
+        space.spare_ready(10);
+        assert!(space.is_full());
+        assert!(space.wait_to_retry_rename());
+        space.spare_ready(10);
+        assert!(space.is_full());
+        space.rename_succeeded();
+        space.spare_ready(10);
+        assert!(!space.is_full());
     }
 
     #[test]
-    fn the_end_of_the_log_ends_every_wait() {
-        let room = Room::default();
+    fn closing_cancels_every_wait() {
+        let space = DiskSpace::default();
         std::thread::scope(|scope| {
-            let waits = scope.spawn(|| room.wait(0));
-            room.end();
+            let waits = scope.spawn(|| space.wait(0));
+            space.close();
             assert!(!waits.join().unwrap());
         });
-        assert!(!room.wait(0) && !room.wait_unnamed());
+        assert!(!space.wait(0) && !space.wait_to_retry_rename());
     }
 }

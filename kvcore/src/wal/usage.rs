@@ -1,8 +1,8 @@
 //! Live bytes per segment, updated incrementally so that the cost of a query is independent of the
 //! number of groups.
 //!
-//! Each group keeps its [`Share`] under its own lock, and the [`Ledger`] holds the totals. Its lock
-//! is held briefly, and no other lock is taken under it.
+//! Each group keeps its [`GroupUsage`] under its own lock. [`SegmentUsage`] holds the totals; its lock is held
+//! briefly, and no other lock is taken under it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::group::Home;
+use super::record::Extent;
 
 /// The sums over all groups.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct SegmentUsage {
     counts: Mutex<Counts>,
     entries: AtomicU64,
-    churn: AtomicU64,
+    changed_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -26,8 +26,8 @@ struct Counts {
     bytes: u64,
 }
 
-impl Ledger {
-    /// Live bytes by segment; none is zero.
+impl SegmentUsage {
+    /// Live bytes by segment, without zero entries.
     pub fn live(&self) -> BTreeMap<u64, u64> {
         self.counts.lock().live.clone()
     }
@@ -42,40 +42,37 @@ impl Ledger {
         self.counts.lock().bytes
     }
 
-    /// Live entries, those still queued among them.
+    /// Live entries, including queued ones.
     pub fn entries(&self) -> u64 {
         self.entries.load(Ordering::Relaxed)
     }
 
-    /// Bytes that callers have had written, and of their records that died, since the log was opened: what
-    /// writing live records again can win comes from these. What was written again, and what died by
-    /// that, is not among them. Never falls.
-    pub fn churn(&self) -> u64 {
-        self.churn.load(Ordering::Relaxed)
+    /// The bytes that callers have written or made obsolete since the log was opened; monotonic. All reclaimable space
+    /// comes from these. Excludes the rewrites of garbage collection.
+    pub fn changed_bytes(&self) -> u64 {
+        self.changed_bytes.load(Ordering::Relaxed)
     }
 
-    /// Callers had that many bytes written.
-    pub fn stir(&self, bytes: u64) {
-        self.churn.fetch_add(bytes, Ordering::Relaxed);
+    pub fn add_changed_bytes(&self, bytes: u64) {
+        self.changed_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
-/// One group's part.
+/// One group's contribution to the totals.
 #[derive(Debug, Default)]
-pub(super) struct Share {
-    ledger: Arc<Ledger>,
+pub(super) struct GroupUsage {
+    totals: Arc<SegmentUsage>,
     live: BTreeMap<u64, u64>,
     bytes: u64,
     entries: u64,
 }
 
-impl Share {
-    /// An empty share of that ledger.
-    pub fn of(ledger: Arc<Ledger>) -> Share {
-        Share { ledger, ..Share::default() }
+impl GroupUsage {
+    pub fn new(totals: Arc<SegmentUsage>) -> GroupUsage {
+        GroupUsage { totals, ..GroupUsage::default() }
     }
 
-    /// Live bytes by segment; none is zero.
+    /// Live bytes by segment, without zero entries.
     pub fn live(&self) -> &BTreeMap<u64, u64> {
         &self.live
     }
@@ -85,63 +82,62 @@ impl Share {
         self.bytes
     }
 
-    /// There are that many entries from now on.
     pub fn set_entries(&mut self, entries: usize) {
         let entries = entries as u64;
-        // It may be less; the sum wraps around to what it should be.
-        self.ledger.entries.fetch_add(entries.wrapping_sub(self.entries), Ordering::Relaxed);
+        // Wrapping arithmetic also handles a decrease.
+        self.totals.entries.fetch_add(entries.wrapping_sub(self.entries), Ordering::Relaxed);
         self.entries = entries;
     }
 
-    /// Records came to lie there.
-    pub fn add(&mut self, homes: impl IntoIterator<Item = Home>) {
-        each_run(homes, |segment, bytes| {
-            raise(&mut self.live, segment, bytes);
+    /// Counts records as live.
+    pub fn add(&mut self, extents: impl IntoIterator<Item = Extent>) {
+        each_run(extents, |segment, bytes| {
+            increase(&mut self.live, segment, bytes);
             self.bytes += bytes;
-            let mut counts = self.ledger.counts.lock();
-            raise(&mut counts.live, segment, bytes);
+            let mut counts = self.totals.counts.lock();
+            increase(&mut counts.live, segment, bytes);
             counts.bytes += bytes;
         });
     }
 
-    /// Records that lay there died.
-    pub fn bury(&mut self, homes: impl IntoIterator<Item = Home>) {
-        each_run(homes, |segment, bytes| {
-            self.take(segment, bytes);
-            self.ledger.stir(bytes);
+    /// Subtracts obsolete records and counts them as changed bytes.
+    pub fn release(&mut self, extents: impl IntoIterator<Item = Extent>) {
+        each_run(extents, |segment, bytes| {
+            self.subtract(segment, bytes);
+            self.totals.add_changed_bytes(bytes);
         });
     }
 
-    /// A record that lay there lies elsewhere from now on.
-    pub fn move_out(&mut self, home: Home) {
-        each_run([home], |segment, bytes| self.take(segment, bytes));
+    /// Subtracts a relocated record, which does not count as changed bytes.
+    pub fn move_out(&mut self, extent: Extent) {
+        each_run([extent], |segment, bytes| self.subtract(segment, bytes));
     }
 
-    /// Everything died.
+    /// Releases all records.
     pub fn clear(&mut self) {
         self.set_entries(0);
         while let Some((segment, bytes)) = self.live.first_key_value() {
             let (segment, bytes) = (*segment, *bytes);
-            self.take(segment, bytes);
-            self.ledger.stir(bytes);
+            self.subtract(segment, bytes);
+            self.totals.add_changed_bytes(bytes);
         }
     }
 
-    fn take(&mut self, segment: u64, bytes: u64) {
-        lower(&mut self.live, segment, bytes);
+    fn subtract(&mut self, segment: u64, bytes: u64) {
+        decrease(&mut self.live, segment, bytes);
         self.bytes = self.bytes.saturating_sub(bytes);
-        let mut counts = self.ledger.counts.lock();
-        lower(&mut counts.live, segment, bytes);
+        let mut counts = self.totals.counts.lock();
+        decrease(&mut counts.live, segment, bytes);
         counts.bytes = counts.bytes.saturating_sub(bytes);
     }
 }
 
-/// Takes neighbours in one segment together. What is not on disk counts nowhere.
-fn each_run(homes: impl IntoIterator<Item = Home>, mut run: impl FnMut(u64, u64)) {
+/// Sums consecutive records of the same segment. Skips queued records.
+fn each_run(extents: impl IntoIterator<Item = Extent>, mut run: impl FnMut(u64, u64)) {
     let mut current: Option<(u64, u64)> = None;
-    for home in homes {
-        let Some(segment) = home.segment() else { continue };
-        let length = u64::from(home.length);
+    for extent in extents {
+        let Some(segment) = extent.segment() else { continue };
+        let length = u64::from(extent.length);
         match &mut current {
             Some((at, bytes)) if *at == segment => *bytes += length,
             _ => {
@@ -156,14 +152,14 @@ fn each_run(homes: impl IntoIterator<Item = Home>, mut run: impl FnMut(u64, u64)
     }
 }
 
-fn raise(live: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
+fn increase(live: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
     *live.entry(segment).or_default() += bytes;
 }
 
-fn lower(live: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
-    if let Some(held) = live.get_mut(&segment) {
-        *held = held.saturating_sub(bytes);
-        if *held == 0 {
+fn decrease(live: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
+    if let Some(count) = live.get_mut(&segment) {
+        *count = count.saturating_sub(bytes);
+        if *count == 0 {
             live.remove(&segment);
         }
     }
@@ -171,49 +167,49 @@ fn lower(live: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::group::Place;
+    use super::super::record::Location;
     use super::*;
 
-    fn home(segment: u64, length: u32) -> Home {
-        Home { place: Place::Stored { segment, at: 0 }, length }
+    fn extent(segment: u64, length: u32) -> Extent {
+        Extent { location: Location::Stored { segment, at: 0 }, length }
     }
 
-    const QUEUED: Home = Home { place: Place::Queued { batch: 1, at: 40 }, length: 1000 };
+    const QUEUED: Extent = Extent { location: Location::Queued { batch: 1, at: 40 }, length: 1000 };
 
     #[test]
-    fn the_sums_are_those_of_the_shares() {
-        let ledger = Arc::new(Ledger::default());
-        let mut one = Share::of(ledger.clone());
-        let mut two = Share::of(ledger.clone());
-        one.add([home(1, 10), home(1, 20), QUEUED, home(2, 30), home(1, 5)]);
-        two.add([home(2, 7)]);
+    fn totals_are_the_sum_over_groups() {
+        let totals = Arc::new(SegmentUsage::default());
+        let mut one = GroupUsage::new(totals.clone());
+        let mut two = GroupUsage::new(totals.clone());
+        one.add([extent(1, 10), extent(1, 20), QUEUED, extent(2, 30), extent(1, 5)]);
+        two.add([extent(2, 7)]);
         one.set_entries(5);
         two.set_entries(1);
         assert_eq!(one.live(), &BTreeMap::from([(1, 35), (2, 30)]));
-        assert_eq!(ledger.live(), BTreeMap::from([(1, 35), (2, 37)]));
-        assert_eq!((one.bytes(), two.bytes(), ledger.bytes(), ledger.entries()), (65, 7, 72, 6));
-        one.bury([home(1, 10), home(1, 20), home(1, 5), QUEUED]);
+        assert_eq!(totals.live(), BTreeMap::from([(1, 35), (2, 37)]));
+        assert_eq!((one.bytes(), two.bytes(), totals.bytes(), totals.entries()), (65, 7, 72, 6));
+        one.release([extent(1, 10), extent(1, 20), extent(1, 5), QUEUED]);
         one.set_entries(2);
-        assert_eq!(ledger.live(), BTreeMap::from([(2, 37)]));
-        assert_eq!((ledger.bytes(), ledger.entries(), ledger.live_in(2)), (37, 3, 37));
+        assert_eq!(totals.live(), BTreeMap::from([(2, 37)]));
+        assert_eq!((totals.bytes(), totals.entries(), totals.live_in(2)), (37, 3, 37));
         one.clear();
-        assert_eq!((one.bytes(), ledger.live()), (0, BTreeMap::from([(2, 7)])));
-        assert_eq!((ledger.bytes(), ledger.entries()), (7, 1));
+        assert_eq!((one.bytes(), totals.live()), (0, BTreeMap::from([(2, 7)])));
+        assert_eq!((totals.bytes(), totals.entries()), (7, 1));
     }
 
     #[test]
-    fn what_moves_is_no_churn() {
-        let ledger = Arc::new(Ledger::default());
-        let mut share = Share::of(ledger.clone());
-        share.add([home(1, 10), home(1, 20)]);
-        assert_eq!(ledger.churn(), 0);
-        share.move_out(home(1, 10));
-        share.add([home(2, 10)]);
-        assert_eq!((ledger.churn(), ledger.bytes()), (0, 30));
-        share.bury([home(2, 10)]);
-        ledger.stir(512);
-        assert_eq!(ledger.churn(), 522);
-        share.clear();
-        assert_eq!(ledger.churn(), 542);
+    fn relocation_does_not_count_as_changed_bytes() {
+        let totals = Arc::new(SegmentUsage::default());
+        let mut usage = GroupUsage::new(totals.clone());
+        usage.add([extent(1, 10), extent(1, 20)]);
+        assert_eq!(totals.changed_bytes(), 0);
+        usage.move_out(extent(1, 10));
+        usage.add([extent(2, 10)]);
+        assert_eq!((totals.changed_bytes(), totals.bytes()), (0, 30));
+        usage.release([extent(2, 10)]);
+        totals.add_changed_bytes(512);
+        assert_eq!(totals.changed_bytes(), 522);
+        usage.clear();
+        assert_eq!(totals.changed_bytes(), 542);
     }
 }

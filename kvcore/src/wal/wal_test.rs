@@ -4,8 +4,8 @@ use std::sync::mpsc::{Receiver, channel};
 
 use bytes::Bytes;
 
-use super::testing::fake_disk::{Event, FakeDisk, PATIENCE};
-use super::testing::model::{is_empty_batch, until_calm};
+use super::testing::fake_disk::{Event, FakeDisk, TIMEOUT};
+use super::testing::model::{is_empty_batch, wait_until_idle};
 use super::*;
 use crate::types::{GroupId, PartitionId, ReplicaId};
 
@@ -26,7 +26,7 @@ pub(super) fn records(term: u64, range: std::ops::RangeInclusive<u64>, size: usi
     range.map(|index| record(term, index, size)).collect()
 }
 
-/// Makes a call and returns what will receive its outcome.
+/// Starts a call and returns the receiver of its result.
 pub(super) fn start(call: impl FnOnce(Done)) -> Receiver<Result<()>> {
     let (sender, receiver) = channel();
     call(Box::new(move |result| sender.send(result).unwrap()));
@@ -35,7 +35,40 @@ pub(super) fn start(call: impl FnOnce(Done)) -> Receiver<Result<()>> {
 
 /// Makes a call and waits for it.
 pub(super) fn wait(call: impl FnOnce(Done)) -> Result<()> {
-    start(call).recv_timeout(PATIENCE).unwrap()
+    finish(&start(call))
+}
+
+/// Waits for the result of a started call.
+pub(super) fn finish(receiver: &Receiver<Result<()>>) -> Result<()> {
+    receiver.recv_timeout(TIMEOUT).unwrap()
+}
+
+#[track_caller]
+pub(super) fn append(log: &Log, records: Vec<Record>) {
+    wait(|done| log.append(records, done)).unwrap();
+}
+
+#[track_caller]
+pub(super) fn purge(log: &Log, upto: Position) {
+    wait(|done| log.purge(upto, done)).unwrap();
+}
+
+pub(super) fn open_with(disk: &FakeDisk, options: Options) -> Wal {
+    Wal::open_on(Arc::new(disk.clone()), Path::new("log"), options).unwrap()
+}
+
+/// Opens the WAL and the log of partition 1.
+pub(super) fn open_log(disk: &FakeDisk, options: Options) -> (Wal, Log) {
+    let wal = open_with(disk, options);
+    let log = wal.log(tag(1)).unwrap();
+    (wal, log)
+}
+
+/// As [`open_log`], on an empty disk.
+pub(super) fn new_log(options: Options) -> (FakeDisk, Wal, Log) {
+    let disk = FakeDisk::default();
+    let (wal, log) = open_log(&disk, options);
+    (disk, wal, log)
 }
 
 pub(super) fn all(log: &Log) -> Vec<Record> {
@@ -53,10 +86,10 @@ pub(super) fn small() -> Options {
     }
 }
 
-pub(super) fn until(mut holds: impl FnMut() -> bool) {
-    let end = std::time::Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(std::time::Instant::now() < end, "it does not come to hold");
+pub(super) fn until(mut condition: impl FnMut() -> bool) {
+    let end = std::time::Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(std::time::Instant::now() < end, "timed out waiting for a condition");
         std::thread::yield_now();
     }
 }
@@ -87,20 +120,20 @@ fn everything_reads_back_before_and_after_reopening() {
     {
         let wal = Wal::open(&path, small()).unwrap();
         let one = wal.log(tag(1)).unwrap();
-        wait(|done| one.append(records(1, 1..=8, 100), done)).unwrap();
+        append(&one, records(1, 1..=8, 100));
         wait(|done| one.save_vote(Bytes::from_static(b"vote 1"), done)).unwrap();
         wait(|done| one.truncate_after(Some(position(1, 6)), done)).unwrap();
-        wait(|done| one.append(records(2, 7..=9, 3000), done)).unwrap();
+        append(&one, records(2, 7..=9, 3000));
         one.save_committed(Bytes::from_static(b"committed 1"));
         wait(|done| one.save_vote(Bytes::from_static(b"vote 2"), done)).unwrap();
-        wait(|done| one.purge(position(1, 3), done)).unwrap();
+        purge(&one, position(1, 3));
         let two = wal.log(tag(2)).unwrap();
-        wait(|done| two.append(records(4, 1..=5, 10), done)).unwrap();
-        wait(|done| two.purge(position(4, 10), done)).unwrap();
-        wait(|done| two.append(records(5, 11..=12, 0), done)).unwrap();
-        wait(|done| wal.log(tag(3)).unwrap().purge(position(9, 77), done)).unwrap();
+        append(&two, records(4, 1..=5, 10));
+        purge(&two, position(4, 10));
+        append(&two, records(5, 11..=12, 0));
+        purge(&wal.log(tag(3)).unwrap(), position(9, 77));
         let gone = wal.log(tag(4)).unwrap();
-        wait(|done| gone.append(records(1, 1..=1, 10), done)).unwrap();
+        append(&gone, records(1, 1..=1, 10));
         gone.save_committed(Bytes::from_static(b"buffered"));
         wait(|done| gone.remove(done)).unwrap();
         assert_eq!(
@@ -119,33 +152,31 @@ fn everything_reads_back_before_and_after_reopening() {
 }
 
 #[test]
-fn a_removed_log_can_begin_anew() {
-    let disk = FakeDisk::default();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
-    let log = wal.log(tag(1)).unwrap();
-    wait(|done| log.append(records(1, 1..=3, 10), done)).unwrap();
-    disk.hold();
+fn a_removed_log_can_be_recreated() {
+    let (disk, wal, log) = new_log(small());
+    append(&log, records(1, 1..=3, 10));
+    disk.pause_syncs();
     let removed = start(|done| log.remove(done));
     let again = wal.log(tag(1)).unwrap();
     assert_eq!(again.state(), State::default());
     let appended = start(|done| again.append(records(7, 20..=21, 10), done));
-    disk.release();
-    removed.recv_timeout(PATIENCE).unwrap().unwrap();
-    appended.recv_timeout(PATIENCE).unwrap().unwrap();
+    disk.resume_syncs();
+    finish(&removed).unwrap();
+    finish(&appended).unwrap();
     assert!(log.read(0..9, 9).is_err());
     wal.close().unwrap();
-    let wal = Wal::open_on(Arc::new(disk), Path::new("log"), small()).unwrap();
+    let wal = open_with(&disk, small());
     assert_eq!(all(&wal.log(tag(1)).unwrap()), records(7, 20..=21, 10));
 }
 
 #[test]
-fn a_read_keeps_to_its_limit_but_gives_at_least_one() {
+fn a_read_respects_its_limit_but_returns_at_least_one_entry() {
     let dir = tempfile::tempdir().unwrap();
     for cache_bytes in [1 << 20, 0] {
         let path = dir.path().join(cache_bytes.to_string());
         let wal = Wal::open(&path, Options { cache_bytes, ..Options::default() }).unwrap();
         let log = wal.log(tag(1)).unwrap();
-        wait(|done| log.append(records(1, 1..=9, 100), done)).unwrap();
+        append(&log, records(1, 1..=9, 100));
         let read = |range, limit| log.read(range, limit).unwrap().len();
         assert_eq!(read(1..10, 0), 1);
         assert_eq!(read(1..10, 299), 2);
@@ -158,12 +189,12 @@ fn a_read_keeps_to_its_limit_but_gives_at_least_one() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_changes_nothing() {
+fn invalid_operations_are_rejected_without_effect() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), small()).unwrap();
     let log = wal.log(tag(1)).unwrap();
-    wait(|done| log.append(records(1, 5..=9, 10), done)).unwrap();
-    wait(|done| log.purge(position(1, 6), done)).unwrap();
+    append(&log, records(1, 5..=9, 10));
+    purge(&log, position(1, 6));
     let before = (log.state(), all(&log));
     let refused =
         |result: Result<()>| assert_eq!(result.unwrap_err().kind(), Kind::InvalidArgument);
@@ -172,9 +203,9 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     refused(wait(|done| log.append(vec![record(1, 10, 1), record(1, 12, 1)], done)));
     refused(wait(|done| log.truncate_after(Some(position(1, 5)), done)));
     refused(wait(|done| log.truncate_after(Some(position(2, 7)), done)));
-    wait(|done| log.append(Vec::new(), done)).unwrap();
+    append(&log, Vec::new());
     wait(|done| log.truncate_after(Some(position(1, 30)), done)).unwrap();
-    wait(|done| log.purge(position(1, 2), done)).unwrap();
+    purge(&log, position(1, 2));
     assert_eq!((log.state(), all(&log)), before);
     wal.close().unwrap();
     let wal = Wal::open(dir.path(), small()).unwrap();
@@ -184,19 +215,19 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn truncated_entries_stay_gone_and_others_take_their_place() {
+fn truncated_entries_stay_replaced_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let wal = Wal::open(dir.path(), small()).unwrap();
         let log = wal.log(tag(1)).unwrap();
         wait(|done| log.truncate_after(None, done)).unwrap();
         assert_eq!(log.state().last, None);
-        wait(|done| log.append(records(1, 1..=9, 200), done)).unwrap();
-        // Not waited for: the first ones must not come back with the place of the second.
+        append(&log, records(1, 1..=9, 200));
+        // Pipelined: the locations of truncated entries and their replacements must not be confused.
         log.truncate_after(Some(position(1, 4)), Box::new(|_| ()));
         log.append(records(2, 5..=7, 300), Box::new(|_| ()));
         log.truncate_after(Some(position(2, 5)), Box::new(|_| ()));
-        wait(|done| log.append(records(3, 6..=6, 10), done)).unwrap();
+        append(&log, records(3, 6..=6, 10));
         let expected =
             [records(1, 1..=4, 200), records(2, 5..=5, 300), records(3, 6..=6, 10)].concat();
         assert_eq!(all(&log), expected);
@@ -210,7 +241,7 @@ fn truncated_entries_stay_gone_and_others_take_their_place() {
 }
 
 #[test]
-fn a_closed_log_answers_so() {
+fn a_closed_log_returns_closed() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), small()).unwrap();
     let log = wal.log(tag(1)).unwrap();
@@ -238,7 +269,7 @@ fn closing_in_a_callback_is_refused_instead_of_hanging() {
     let (sender, receiver) = channel();
     let done: Done = Box::new(move |_| sender.send(inner.close().unwrap_err().kind()).unwrap());
     log.save_vote(Bytes::new(), done);
-    assert_eq!(receiver.recv_timeout(PATIENCE).unwrap(), Kind::WouldDeadlock);
+    assert_eq!(receiver.recv_timeout(TIMEOUT).unwrap(), Kind::WouldDeadlock);
     wal.close().unwrap();
 }
 
@@ -249,9 +280,9 @@ fn a_batch_larger_than_a_segment_gets_its_own() {
         let wal = Wal::open(dir.path(), small()).unwrap();
         let log = wal.log(tag(1)).unwrap();
         let first = round * 3;
-        wait(|done| log.append(vec![record(1, first, 10)], done)).unwrap();
-        wait(|done| log.append(vec![record(1, first + 1, 50_000)], done)).unwrap();
-        wait(|done| log.append(vec![record(1, first + 2, 20)], done)).unwrap();
+        append(&log, vec![record(1, first, 10)]);
+        append(&log, vec![record(1, first + 1, 50_000)]);
+        append(&log, vec![record(1, first + 2, 20)]);
         let sizes: Vec<usize> = all(&log).iter().map(|record| record.payload.len()).collect();
         assert_eq!(sizes, [10, 50_000, 20].repeat(round as usize + 1));
         wal.close().unwrap();
@@ -259,10 +290,10 @@ fn a_batch_larger_than_a_segment_gets_its_own() {
 }
 
 #[test]
-fn a_log_nobody_writes_to_makes_no_files() {
+fn an_unused_log_creates_no_files() {
     let disk = FakeDisk::default();
     for _ in 0..3 {
-        let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
+        let wal = open_with(&disk, small());
         assert_eq!(wal.log(tag(1)).unwrap().state(), State::default());
         assert_eq!(wal.tags(), []);
         wal.close().unwrap();
@@ -272,11 +303,9 @@ fn a_log_nobody_writes_to_makes_no_files() {
 
 #[test]
 fn done_comes_after_the_sync_that_covers_it() {
-    let disk = FakeDisk::default();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
-    let log = wal.log(tag(1)).unwrap();
-    wait(|done| log.append(records(1, 1..=1, 10), done)).unwrap();
-    disk.hold();
+    let (disk, wal, log) = new_log(small());
+    append(&log, records(1, 1..=1, 10));
+    disk.pause_syncs();
     let first = start(|done| log.append(records(1, 2..=2, 10), done));
     disk.wait_for_sync();
     let second = start(|done| log.save_vote(Bytes::from_static(b"vote"), done));
@@ -284,9 +313,9 @@ fn done_comes_after_the_sync_that_covers_it() {
     assert_eq!(log.state().vote, Some(Bytes::from_static(b"vote")));
     assert!(first.try_recv().is_err());
     assert!(second.try_recv().is_err());
-    disk.release();
-    first.recv_timeout(PATIENCE).unwrap().unwrap();
-    second.recv_timeout(PATIENCE).unwrap().unwrap();
+    disk.resume_syncs();
+    finish(&first).unwrap();
+    finish(&second).unwrap();
     wal.close().unwrap();
     // Each batch is synced before the next is written.
     let mut dirty = false;
@@ -294,7 +323,7 @@ fn done_comes_after_the_sync_that_covers_it() {
         match event {
             Event::Write { .. } => {
                 assert!(!dirty);
-                // But for a stamp, which the next batch overwrites.
+                // Except for an end marker, which the next batch overwrites.
                 dirty = !is_empty_batch(&event);
             }
             Event::Sync(_) => dirty = false,
@@ -307,9 +336,9 @@ fn done_comes_after_the_sync_that_covers_it() {
 fn many_appends_share_few_syncs() {
     let disk = FakeDisk::default();
     let options = Options { segment_bytes: 1 << 20, ..Options::default() };
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), options).unwrap();
-    disk.hold();
-    wait_held(&disk, &wal);
+    let wal = open_with(&disk, options);
+    disk.pause_syncs();
+    block_writer(&disk, &wal);
     let syncs = || disk.journal().iter().filter(|event| matches!(event, Event::Sync(_))).count();
     let before = syncs();
     let (sender, receiver) = channel();
@@ -326,16 +355,16 @@ fn many_appends_share_few_syncs() {
             });
         }
     });
-    disk.release();
+    disk.resume_syncs();
     for _ in 0..800 {
-        receiver.recv_timeout(PATIENCE).unwrap().unwrap();
+        receiver.recv_timeout(TIMEOUT).unwrap().unwrap();
     }
     assert!(syncs() - before <= 3, "{} syncs", syncs() - before);
     wal.close().unwrap();
 }
 
-/// Lets the writer run into the held disk, so that what comes next gathers.
-fn wait_held(disk: &FakeDisk, wal: &Wal) {
+/// Blocks the writer in a sync, so that later records accumulate.
+fn block_writer(disk: &FakeDisk, wal: &Wal) {
     wal.log(tag(999)).unwrap().save_vote(Bytes::new(), Box::new(|_| ()));
     disk.wait_for_sync();
 }
@@ -347,24 +376,21 @@ fn a_failed_sync_ends_all_writing() {
         (std::io::ErrorKind::StorageFull, Kind::StorageFull),
     ] {
         for sync in [true, false] {
-            let disk = FakeDisk::default();
-            let open = || Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small());
-            let wal = open().unwrap();
-            let log = wal.log(tag(1)).unwrap();
-            wait(|done| log.append(records(1, 1..=2, 10), done)).unwrap();
-            disk.hold();
+            let (disk, wal, log) = new_log(small());
+            append(&log, records(1, 1..=2, 10));
+            disk.pause_syncs();
             let queued = start(|done| log.append(records(1, 3..=3, 10), done));
             disk.wait_for_sync();
-            let behind = start(|done| log.append(records(1, 4..=4, 10), done));
+            let later = start(|done| log.append(records(1, 4..=4, 10), done));
             if sync {
                 disk.fail_syncs(failing)
             } else {
                 disk.fail_writes(failing)
             }
-            disk.release();
-            let first = queued.recv_timeout(PATIENCE).unwrap();
+            disk.resume_syncs();
+            let first = finish(&queued);
             assert_eq!(first.map_err(|error| error.kind()).err(), sync.then_some(kind));
-            assert_eq!(behind.recv_timeout(PATIENCE).unwrap().unwrap_err().kind(), kind);
+            assert_eq!(finish(&later).unwrap_err().kind(), kind);
             let failed = |result: Result<()>| assert_eq!(result.unwrap_err().kind(), kind);
             failed(wait(|done| log.save_vote(Bytes::new(), done)));
             failed(log.read(0..9, 9).map(drop));
@@ -372,7 +398,7 @@ fn a_failed_sync_ends_all_writing() {
             failed(wal.close());
             failed(wal.close());
             let syncs = disk.journal().iter().filter(|e| matches!(e, Event::Sync(_))).count();
-            assert!(syncs <= 3, "no sync is tried again");
+            assert!(syncs <= 3, "no sync is retried");
         }
     }
 }
@@ -381,51 +407,49 @@ fn a_failed_sync_ends_all_writing() {
 fn pressure_is_reported_and_goes_away() {
     let disk = FakeDisk::default();
     let options = Options { queue_bytes: 1000, ..small() };
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), options).unwrap();
-    disk.hold();
+    let wal = open_with(&disk, options);
+    disk.pause_syncs();
     let log = wal.log(tag(1)).unwrap();
     assert!(!wal.pressure());
     let appended = start(|done| log.append(records(1, 1..=20, 1000), done));
     assert!(wal.pressure());
-    disk.release();
-    appended.recv_timeout(PATIENCE).unwrap().unwrap();
+    disk.resume_syncs();
+    finish(&appended).unwrap();
     until(|| !wal.pressure());
-    wait(|done| log.append(records(1, 21..=40, 10), done)).unwrap();
+    append(&log, records(1, 21..=40, 10));
     wal.close().unwrap();
     assert_eq!(wal.owner.shared.queue.bytes(), 0);
 }
 
 #[test]
-fn a_panicking_callback_harms_nobody_else() {
+fn a_panicking_callback_does_not_stop_the_writer() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Wal::open(dir.path(), small()).unwrap();
     let log = wal.log(tag(1)).unwrap();
     log.save_vote(Bytes::new(), Box::new(|_| panic!("on purpose")));
-    wait(|done| log.append(records(1, 1..=2, 10), done)).unwrap();
+    append(&log, records(1, 1..=2, 10));
     wal.close().unwrap();
 }
 
 #[test]
 fn a_committed_position_is_never_ahead_of_the_entries_before_it() {
-    let disk = FakeDisk::default();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
-    let log = wal.log(tag(1)).unwrap();
-    disk.hold();
+    let (disk, _wal, log) = new_log(small());
+    disk.pause_syncs();
     let first = start(|done| log.append(records(1, 1..=1, 10), done));
     disk.wait_for_sync();
-    // Two batches of entries, and a position that speaks of the second.
+    // Two batches of entries, and a position that refers to the second.
     let second = start(|done| log.append(records(1, 2..=9, 1000), done));
     let third = start(|done| log.append(records(1, 10..=12, 1000), done));
     log.save_committed(Bytes::from_static(b"12"));
-    disk.release();
+    disk.resume_syncs();
     for done in [first, second, third] {
-        done.recv_timeout(PATIENCE).unwrap().unwrap();
+        finish(&done).unwrap();
     }
     let journal = disk.journal();
     for end in 0..journal.len() {
         let files = FakeDisk::after_power_failure(&journal[..end], |_| true);
         let disk = FakeDisk::with(files);
-        let found = Wal::open_on(Arc::new(disk), Path::new("log"), small()).unwrap();
+        let found = open_with(&disk, small());
         let state = found.log(tag(1)).unwrap().state();
         if state.committed.is_some() {
             assert_eq!(state.last, Some(position(1, 12)));
@@ -436,28 +460,27 @@ fn a_committed_position_is_never_ahead_of_the_entries_before_it() {
 
 #[test]
 fn a_copy_of_an_entry_that_is_gone_is_not_written() {
-    let disk = FakeDisk::default();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
-    let log = wal.log(tag(1)).unwrap();
-    wait(|done| log.append(records(1, 1..=3, 10), done)).unwrap();
+    let (disk, wal, log) = new_log(small());
+    append(&log, records(1, 1..=3, 10));
     let entries = wal.owner.shared.groups()[0].lock().entries_in(1, usize::MAX);
-    let copies = records(1, 1..=3, 10).into_iter().zip(entries.into_iter().map(|(_, home)| home));
+    let copies =
+        records(1, 1..=3, 10).into_iter().zip(entries.into_iter().map(|(_, extent)| extent));
     log.truncate_after(Some(position(1, 2)), Box::new(|_| ()));
     log.append(records(2, 3..=3, 10), Box::new(|_| ()));
     wait(|done| log.copy(copies.collect(), done)).unwrap();
     let expected = [records(1, 1..=2, 10), records(2, 3..=3, 10)].concat();
     assert_eq!(all(&log), expected);
     wal.close().unwrap();
-    let wal = Wal::open_on(Arc::new(disk), Path::new("log"), small()).unwrap();
+    let wal = open_with(&disk, small());
     assert_eq!(all(&wal.log(tag(1)).unwrap()), expected);
 }
 
 #[test]
 fn usage_is_the_sum_of_all_logs() {
     let disk = FakeDisk::default();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
+    let wal = open_with(&disk, small());
     let check = |wal: &Wal| {
-        until_calm(&disk, wal);
+        wait_until_idle(&disk, wal);
         let logs: Vec<Log> = wal.tags().into_iter().map(|tag| wal.log(tag).unwrap()).collect();
         let usage = wal.usage();
         let entries: Vec<usize> = logs.iter().map(|log| all(log).len()).collect();
@@ -475,7 +498,7 @@ fn usage_is_the_sum_of_all_logs() {
         for partition in 1..=3 {
             let log = wal.log(tag(partition)).unwrap();
             let first = log.state().last.map_or(1, |last| last.index + 1);
-            wait(|done| log.append(records(round, first..=first + 3, 300), done)).unwrap();
+            append(&log, records(round, first..=first + 3, 300));
             wait(|done| log.save_vote(Bytes::from(vec![1; 16]), done)).unwrap();
             if partition == 1 {
                 wait(|done| log.truncate_after(Some(position(round, first + 1)), done)).unwrap();
@@ -483,7 +506,7 @@ fn usage_is_the_sum_of_all_logs() {
             if partition == 2
                 && let Some(upto) = log.purgeable(2000)
             {
-                wait(|done| log.purge(position(round, upto), done)).unwrap();
+                purge(&log, position(round, upto));
                 assert!((2000..2340).contains(&(log.entries() * 340)), "{}", log.entries());
             }
         }
@@ -492,7 +515,7 @@ fn usage_is_the_sum_of_all_logs() {
     wait(|done| wal.log(tag(3)).unwrap().remove(done)).unwrap();
     check(&wal);
     wal.close().unwrap();
-    let wal = Wal::open_on(Arc::new(disk.clone()), Path::new("log"), small()).unwrap();
+    let wal = open_with(&disk, small());
     wait(|done| wal.log(tag(1)).unwrap().save_vote(Bytes::new(), done)).unwrap();
     check(&wal);
 }

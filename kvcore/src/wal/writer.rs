@@ -5,7 +5,7 @@
 //! unknown, and a successful retry would prove nothing.
 //!
 //! When the queue is empty and all waiters are notified, the writer appends an empty batch, the
-//! *stamp*, without syncing. A stamp proves that the preceding batch was durable, so an invalid
+//! *end marker*, without syncing. An end marker proves that the preceding batch was durable, so an invalid
 //! batch before it is corruption and not a torn write. It holds no data, and the next batch reuses
 //! its number and position. Each segment reserves one sector for it, so it always fits.
 //!
@@ -19,31 +19,30 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use super::Shared;
-use super::batch::{ALIGNMENT, Batch, Label};
+use super::batch::{ALIGNMENT, Batch, Placement};
 use super::disk::DiskFile;
-use super::group::{Effect, Group, Mark};
+use super::group::{Effect, Group, MetaRecord};
 use super::queue::Next;
-use super::segment::{DATA_START, Segment, SegmentHeader, Spare, fresh_path, segment_path};
+use super::segment::{DATA_START, Segment, SegmentHeader, Spare, segment_path, temp_path};
 use crate::types::{Error, Kind, Result};
 
 /// A sync that takes this long is logged.
 const SLOW_SYNC: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// What keeping one entry in memory costs beside its payload, about, in bytes.
+/// The approximate memory overhead of a cached entry, in bytes.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// What a stamp takes in a segment, in bytes.
-const STAMP_BYTES: u64 = ALIGNMENT as u64;
+/// The size of an end marker on disk.
+const END_MARKER_BYTES: u64 = ALIGNMENT as u64;
 
-/// The writer's own state.
+/// The state of the writer thread.
 #[derive(Debug)]
 pub(super) struct Writer {
     shared: Arc<Shared>,
     active: Option<Active>,
     next_segment: u64,
     next_sequence: u64,
-    /// What the newest entries weigh, in the order they were written: the window of entries that
-    /// stay in memory.
+    /// The sizes of the cached entries, in write order.
     recent: VecDeque<Recent>,
     recent_bytes: usize,
 }
@@ -52,14 +51,14 @@ pub(super) struct Writer {
 struct Active {
     segment: Arc<Segment>,
     offset: u64,
-    spare_asked: bool,
-    /// Whether nothing was written since the last stamp.
-    stamped: bool,
+    spare_requested: bool,
+    /// Whether nothing was written since the last end marker.
+    has_end_marker: bool,
 }
 
 impl Active {
-    fn has_room_for(&self, bytes: u64) -> bool {
-        self.offset + bytes + STAMP_BYTES <= self.segment.size
+    fn fits(&self, bytes: u64) -> bool {
+        self.offset + bytes + END_MARKER_BYTES <= self.segment.size
     }
 }
 
@@ -104,7 +103,7 @@ impl Writer {
     fn work(&mut self) -> Result<()> {
         loop {
             if self.shared.queue.is_idle() {
-                self.stamp()?;
+                self.write_end_marker()?;
             }
             match self.shared.queue.next() {
                 Next::Batch(batch) => {
@@ -118,13 +117,13 @@ impl Writer {
         }
     }
 
-    /// Writes a batch and tells everyone who waits for it. Whether to go on.
+    /// Writes a batch and notifies its waiters. Returns whether to continue.
     fn handle(&mut self, mut batch: Batch) -> bool {
         let queued = batch.bytes();
         let ops = std::mem::take(&mut batch.ops);
         let number = batch.number;
         if batch.is_empty() {
-            ops.into_iter().for_each(|op| op.tell(Ok(())));
+            ops.into_iter().for_each(|op| op.complete(Ok(())));
             self.shared.queue.finished(queued, batch.into_buffer());
             return true;
         }
@@ -148,32 +147,35 @@ impl Writer {
         };
         self.shared.queue.finished(queued, batch.into_buffer());
         let released = ops.iter().any(|op| {
-            matches!(op.effect, Effect::Released | Effect::Removed | Effect::Mark(Mark::Floor, _))
+            matches!(
+                op.effect,
+                Effect::Released | Effect::Removed | Effect::MetaRecord(MetaRecord::Purged, _)
+            )
         });
         for op in ops {
             if let Some(group) = &op.group {
-                self.settle(group, &op.effect, number, written);
+                self.apply_effect(group, &op.effect, number, written);
             }
-            op.tell(Ok(()));
+            op.complete(Ok(()));
         }
         self.evict();
         if released {
-            self.shared.keeper.tidy();
+            self.shared.maintenance.collect_garbage();
         }
         true
     }
 
-    fn settle(&mut self, group: &Arc<Group>, effect: &Effect, batch: u64, written: Written) {
+    fn apply_effect(&mut self, group: &Arc<Group>, effect: &Effect, batch: u64, written: Written) {
         let mut contents = group.lock();
-        contents.settle(effect, batch, written.segment, written.offset);
+        contents.apply_effect(effect, batch, written.segment, written.offset);
         if let Effect::Entries { first, last } = effect {
-            let bytes = contents.weight(*first, *last, ENTRY_OVERHEAD);
+            let bytes = contents.entry_bytes(*first, *last, ENTRY_OVERHEAD);
             self.recent.push_back(Recent { group: Arc::downgrade(group), last: *last, bytes });
             self.recent_bytes += bytes;
         }
     }
 
-    /// Lets the oldest of the recent entries go from memory.
+    /// Evicts the oldest entries until the cache is within its limit.
     fn evict(&mut self) {
         while self.recent_bytes > self.shared.options.cache_bytes {
             let Some(oldest) = self.recent.pop_front() else { return };
@@ -184,14 +186,14 @@ impl Writer {
         }
     }
 
-    /// Writes a batch durably; where. `None` when the log was closed before there was room.
+    /// Writes and syncs a batch, and returns its location. `None` if the log closed while waiting for disk space.
     fn write(&mut self, batch: &mut Batch) -> Result<Option<Written>> {
         let bytes = batch.stored_bytes() as u64;
-        let _stage = tracing::trace_span!(target: "stages", "sync", bytes).entered();
-        if self.active.as_ref().is_none_or(|active| !active.has_room_for(bytes)) {
+        let _span = tracing::trace_span!(target: "stages", "sync", bytes).entered();
+        if self.active.as_ref().is_none_or(|active| !active.fits(bytes)) {
             match self.begin_segment(bytes)? {
                 Some(active) => {
-                    self.leave_segment(batch);
+                    self.close_segment(batch);
                     self.active = Some(active);
                 }
                 None => return Ok(None),
@@ -201,12 +203,12 @@ impl Writer {
         let Some(active) = &mut self.active else {
             return Err(Error::internal("the log has no segment to write to"));
         };
-        let upkeep = batch.is_upkeep();
+        let maintenance = batch.is_maintenance();
         active.put(batch, sequence, shared.segments.oldest())?;
-        let begun = std::time::Instant::now();
+        let started = std::time::Instant::now();
         active.segment.file.sync_data().map_err(|error| active.failed(error))?;
-        let took = begun.elapsed();
-        shared.queue.note_sync(took);
+        let took = started.elapsed();
+        shared.queue.record_sync(took);
         if let Some(histogram) = &shared.options.sync_seconds {
             histogram.observe(took.as_secs_f64());
         }
@@ -219,86 +221,85 @@ impl Writer {
         }
         let (segment, offset) = (active.segment.number, active.offset as u32);
         active.offset += bytes;
-        active.stamped = false;
+        active.has_end_marker = false;
         self.next_sequence += 1;
         shared.options.sequence.store(self.next_sequence, Ordering::Release);
-        shared.segments.set_rest(active.segment.size - active.offset);
-        if !upkeep {
-            shared.ledger.stir(bytes);
+        shared.segments.set_remaining(active.segment.size - active.offset);
+        if !maintenance {
+            shared.totals.add_changed_bytes(bytes);
         }
-        // Early: if there is no room for the next one, this one is left.
-        if active.offset > active.segment.size / 4 && !active.spare_asked {
-            active.spare_asked = true;
-            shared.keeper.prepare();
+        // Preallocate early, so that most of this segment remains if the disk is full.
+        if active.offset > active.segment.size / 4 && !active.spare_requested {
+            active.spare_requested = true;
+            shared.maintenance.preallocate();
         }
         Ok(Some(Written { segment, offset }))
     }
 
-    /// What is not written of the segment so far never will be, for want of room for this batch.
-    fn leave_segment(&mut self, batch: &Batch) {
+    /// Closes the active segment, which `batch` does not fit. The unused tail becomes garbage.
+    fn close_segment(&mut self, batch: &Batch) {
         if let Some(active) = self.active.take()
-            && !batch.is_upkeep()
+            && !batch.is_maintenance()
         {
-            self.shared.ledger.stir(active.segment.size - active.offset);
+            self.shared.totals.add_changed_bytes(active.segment.size - active.offset);
         }
     }
 
-    /// Writes the stamp, unless it is there.
-    fn stamp(&mut self) -> Result<()> {
-        if let Some(active) = self.active.as_mut().filter(|active| !active.stamped) {
+    /// Writes the end marker unless it exists.
+    fn write_end_marker(&mut self) -> Result<()> {
+        if let Some(active) = self.active.as_mut().filter(|active| !active.has_end_marker) {
             let oldest = self.shared.segments.oldest();
             active.put(&mut Batch::new(0, Vec::new()), self.next_sequence, oldest)?;
-            active.stamped = true;
+            active.has_end_marker = true;
         }
         Ok(())
     }
 
-    /// Makes the next segment, with room for a batch of that many bytes; `None` when the log was closed
-    /// before the disk had room.
+    /// Starts a segment large enough for a batch of `bytes`. `None` if the log closed while waiting for disk space.
     fn begin_segment(&mut self, bytes: u64) -> Result<Option<Active>> {
-        let size = DATA_START + bytes + STAMP_BYTES;
+        let size = DATA_START + bytes + END_MARKER_BYTES;
         loop {
-            let finds = self.shared.room.finds();
+            let generation = self.shared.space.generation();
             let file = unless_full(self.take_file(size))?;
-            let unnamed = file.is_some();
+            let rename_failed = file.is_some();
             if let Some(file) = file
-                && let Some(active) = self.name_segment(file)?
+                && let Some(active) = self.activate_segment(file)?
             {
-                self.shared.room.named();
+                self.shared.space.rename_succeeded();
                 return Ok(Some(active));
             }
-            self.stamp()?;
-            self.shared.room.want(size, unnamed);
-            self.shared.keeper.prepare();
-            let goes_on = match unnamed {
-                true => self.shared.room.wait_unnamed(),
-                false => self.shared.room.wait(finds),
+            self.write_end_marker()?;
+            self.shared.space.request(size, rename_failed);
+            self.shared.maintenance.preallocate();
+            let still_open = match rename_failed {
+                true => self.shared.space.wait_to_retry_rename(),
+                false => self.shared.space.wait(generation),
             };
-            if !goes_on {
-                self.sync_stamp()?;
+            if !still_open {
+                self.sync_end_marker()?;
                 return Ok(None);
             }
         }
     }
 
-    /// A file of at least that size that a segment can be made of, all its bytes allocated.
+    /// A fully allocated file of at least `size` bytes.
     fn take_file(&self, size: u64) -> Result<Spare> {
         let Shared { disk, dir, segments, .. } = &*self.shared;
         let spare = match segments.take_spare(size) {
             Some(spare) => spare,
             None => {
-                let path = fresh_path(dir, self.next_segment);
+                let path = temp_path(dir, self.next_segment);
                 let file = disk.create(&path).map_err(|error| failed(error, "creating", &path))?;
-                // Each opening begins a segment, and may write little into it.
-                let usual = match self.active {
+                // Each open starts a segment, and may write little to it.
+                let default_size = match self.active {
                     None => self.shared.segment_size_for(0),
                     Some(_) => self.shared.segment_size(),
                 };
-                Spare { file, path, size: size.max(usual) }
+                Spare { file, path, size: size.max(default_size) }
             }
         };
         if let Err(error) = spare.file.allocate(spare.size) {
-            // A part of a segment would only keep the disk full.
+            // A partial segment would only waste space.
             let removed = disk.remove(&spare.path);
             removed.map_err(|error| failed(error, "removing", &spare.path))?;
             return Err(failed(error, "allocating", &spare.path));
@@ -306,38 +307,48 @@ impl Writer {
         Ok(spare)
     }
 
-    /// Makes the file the active segment; `None`, with the file among the spares, when the disk is too full
-    /// to name it. It gets its name only when its header is durable, so a header that cannot be read is
-    /// never an accident of a crash.
-    fn name_segment(&mut self, spare: Spare) -> Result<Option<Active>> {
-        let Shared { disk, dir, segments, ledger, .. } = &*self.shared;
+    /// Makes the file the active segment. If the disk is too full to rename it, keeps it as a spare and returns `None`.
+    /// The header is synced before the rename, so a crash never leaves a segment with an invalid header.
+    fn activate_segment(&mut self, spare: Spare) -> Result<Option<Active>> {
+        let Shared { disk, dir, segments, totals, .. } = &*self.shared;
         let number = self.next_segment;
         let path = segment_path(dir, number);
         let header = SegmentHeader { number, first_sequence: self.next_sequence }.encode();
         let written = write_header(&*spare.file, &header);
         written.map_err(|error| failed(error, "writing", &spare.path))?;
-        let named = disk.rename(&spare.path, &path);
-        if unless_full(named.map_err(|error| failed(error, "naming", &path)))?.is_none() {
+        let renamed = disk.rename(&spare.path, &path);
+        if unless_full(renamed.map_err(|error| failed(error, "renaming", &path)))?.is_none() {
             segments.add_spare(spare);
             return Ok(None);
         }
-        disk.sync_dir(dir).map_err(|error| failed(error, "naming", &path))?;
+        disk.sync_dir(dir).map_err(|error| failed(error, "renaming", &path))?;
         self.next_segment += 1;
         let Spare { file, size, .. } = spare;
-        let segment = Arc::new(Segment { number, file, path, size, churn: ledger.churn() });
+        let segment = Arc::new(Segment {
+            number,
+            file,
+            path,
+            size,
+            changed_bytes_at_start: totals.changed_bytes(),
+        });
         segments.activate(segment.clone());
-        segments.set_rest(size - DATA_START);
-        self.shared.keeper.tidy();
-        Ok(Some(Active { segment, offset: DATA_START, spare_asked: false, stamped: true }))
+        segments.set_remaining(size - DATA_START);
+        self.shared.maintenance.collect_garbage();
+        Ok(Some(Active {
+            segment,
+            offset: DATA_START,
+            spare_requested: false,
+            has_end_marker: true,
+        }))
     }
 
-    /// Ends a clean run with a durable stamp.
+    /// Writes and syncs the end marker on a clean shutdown.
     fn close(&mut self) -> Result<()> {
-        self.stamp()?;
-        self.sync_stamp()
+        self.write_end_marker()?;
+        self.sync_end_marker()
     }
 
-    fn sync_stamp(&self) -> Result<()> {
+    fn sync_end_marker(&self) -> Result<()> {
         match &self.active {
             Some(active) => active.segment.file.sync_data().map_err(|error| active.failed(error)),
             None => Ok(()),
@@ -346,10 +357,10 @@ impl Writer {
 }
 
 impl Active {
-    /// Writes a batch behind the last one.
+    /// Writes a batch after the last one.
     fn put(&self, batch: &mut Batch, sequence: u64, oldest: u64) -> Result<()> {
         let (segment, offset) = (self.segment.number, self.offset);
-        let stored = batch.finish(Label { sequence, oldest, segment, offset });
+        let stored = batch.finish(Placement { sequence, oldest, segment, offset });
         self.segment.file.write_all_at(stored, offset).map_err(|error| self.failed(error))
     }
 
@@ -358,7 +369,7 @@ impl Active {
     }
 }
 
-/// Nothing, when the disk has no room for it.
+/// Maps `StorageFull` to `None`.
 fn unless_full<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Ok(done) => Ok(Some(done)),

@@ -7,12 +7,12 @@ use kvcore::rpc::message::{
 };
 use tonic::Code;
 
-use crate::cluster::{Cluster, TIMEOUT, get, metric};
-use crate::secure::{Authority, Login, Secure, block_on, long};
+use crate::cluster::{Cluster, TIMEOUT, assert_fails, block_on, get, long_timeout, metric};
+use crate::tls_cluster::{Login, TestCa, TlsCluster};
 
 #[test]
 fn users_do_not_share_retry_sessions() {
-    let cluster = Secure::start(2);
+    let cluster = TlsCluster::start(2);
     block_on(async {
         let (a, b) = (
             cluster.user("a", Permission::Write, "a").await,
@@ -23,7 +23,7 @@ fn users_do_not_share_retry_sessions() {
             let attempt =
                 Some(Attempt { session: 7, sequence, lowest_unanswered: sequence, not_after_ms });
             let request = PutRequest { key: key.into(), attempt, ..PutRequest::default() };
-            KvClient::new(cluster.wire(node, login).channel)
+            KvClient::new(cluster.connect(node, login).channel)
                 .put(request)
                 .await
                 .unwrap()
@@ -31,7 +31,7 @@ fn users_do_not_share_retry_sessions() {
                 .revision
         };
         let first = put(0, &a, "a", 1).await;
-        assert_ne!(put(0, &b, "b", 1).await, first, "b must not get a's answer");
+        assert_ne!(put(0, &b, "b", 1).await, first, "b must not get a's response");
         put(0, &b, "b", 100).await;
         assert_eq!(put(1, &a, "a", 1).await, first, "a's retry is still recognized, at any node");
     });
@@ -39,12 +39,12 @@ fn users_do_not_share_retry_sessions() {
 
 #[test]
 fn a_forbidden_put_does_not_fail_those_batched_with_it() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
         cluster.user("a", Permission::Write, "0").await;
         let client = cluster.client(&cluster.nodes[0].address(), "a").await.unwrap();
         let puts: Vec<_> = (0..100)
-            .map(|n| client.put(format!("{}/{n}", n % 2).into(), "v".into(), long()))
+            .map(|n| client.put(format!("{}/{n}", n % 2).into(), "v".into(), long_timeout()))
             .collect();
         for (n, put) in puts.into_iter().enumerate() {
             assert_eq!(
@@ -58,23 +58,23 @@ fn a_forbidden_put_does_not_fail_those_batched_with_it() {
 
 #[test]
 fn a_revocation_ends_an_open_scan() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
         cluster.user("a", Permission::ReadWrite, "").await;
-        let token = cluster.admin().create_token("a", long()).await.unwrap();
-        let wire = cluster.wire(0, &Login::Token(token.clone()));
-        let mut client = KvClient::new(wire.channel.clone());
-        // The first request is larger than what is read before authentication.
+        let token = cluster.admin().create_token("a", long_timeout()).await.unwrap();
+        let connection = cluster.connect(0, &Login::Token(token.clone()));
+        let mut client = KvClient::new(connection.channel.clone());
+        // The first request exceeds the read limit before authentication.
         for n in 0..16 {
             let put = PutRequest {
                 key: n.to_string().into(),
                 value: vec![0; 1 << 20].into(),
                 ..PutRequest::default()
             };
-            client.put(wire.request(put)).await.unwrap();
+            client.put(connection.request(put)).await.unwrap();
         }
         let mut pages =
-            client.scan(wire.request(ScanRequest::default())).await.unwrap().into_inner();
+            client.scan(connection.request(ScanRequest::default())).await.unwrap().into_inner();
         pages.message().await.unwrap().unwrap();
         cluster.change(AccessChange::RevokeToken { id: token }).await;
         let end = loop {
@@ -89,7 +89,7 @@ fn a_revocation_ends_an_open_scan() {
 
 #[test]
 fn a_node_that_could_miss_a_revocation_serves_only_root() {
-    let cluster = Secure::start(2);
+    let cluster = TlsCluster::start(2);
     let user = block_on(cluster.user("a", Permission::Read, ""));
     let stale_read = |login: &Login| {
         block_on(async {
@@ -98,7 +98,7 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
                 consistency: Consistency::Stale.into(),
                 nearest: true,
             };
-            KvClient::new(cluster.wire(0, login).channel)
+            KvClient::new(cluster.connect(0, login).channel)
                 .get(request)
                 .await
                 .err()
@@ -107,7 +107,7 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
     };
     assert_eq!(stale_read(&user), None);
     cluster.nodes[1].close().unwrap();
-    // The promised bound. A slower machine only makes the last confirmation older.
+    // The documented bound. A slower machine only makes the last confirmation older.
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert_eq!(stale_read(&user), Some(Code::Unavailable));
     assert_eq!(stale_read(&cluster.ca.login("root")), None);
@@ -116,30 +116,30 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
 #[test]
 fn the_policy_needs_its_feature_level_and_survives_a_restart() {
     for level in [0, 1] {
-        let ca = Authority::new();
+        let ca = TestCa::new();
         let mut options = ca.node_options();
         (options.data_dir, options.feature_level) = (Some(ca.dir.path().join("data")), Some(level));
         let mut cluster =
-            Secure { nodes: vec![Node::start_with(options.clone()).wait().unwrap()], ca };
-        let refused = cluster.admin().create_token("root", long()).wait().unwrap_err();
+            TlsCluster { nodes: vec![Node::start_with(options.clone()).wait().unwrap()], ca };
+        let refused = cluster.admin().create_token("root", long_timeout()).wait().unwrap_err();
         assert_eq!(refused.kind(), Kind::Unsupported);
         for remedy in ["distkv upgrade finalize", "finalize_upgrade()"] {
             assert!(refused.message().contains(remedy), "{refused}");
         }
-        cluster.admin().finalize_upgrade(long()).wait().unwrap();
+        cluster.admin().finalize_upgrade(long_timeout()).wait().unwrap();
         block_on(cluster.user("a", Permission::Read, "a"));
-        cluster.admin().create_token("a", long()).wait().unwrap();
-        let before = cluster.admin().access_list(long()).wait().unwrap();
+        cluster.admin().create_token("a", long_timeout()).wait().unwrap();
+        let before = cluster.admin().access_list(long_timeout()).wait().unwrap();
         cluster.nodes[0].close().unwrap();
         cluster.nodes[0] = Node::start_with(options).wait().unwrap();
-        assert_eq!(cluster.admin().access_list(long()).wait().unwrap(), before);
+        assert_eq!(cluster.admin().access_list(long_timeout()).wait().unwrap(), before);
         assert_eq!(before.users[0].tokens.len(), 1);
     }
 }
 
 #[test]
 fn built_in_and_malformed_names_are_refused() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     for (change, kind) in [
         (AccessChange::RemoveUser { user: "root".into() }, Kind::InvalidArgument),
         (
@@ -154,13 +154,13 @@ fn built_in_and_malformed_names_are_refused() {
         (AccessChange::RemoveUser { user: "typo".into() }, Kind::NotFound),
         (AccessChange::RevokeToken { id: "typo".into() }, Kind::NotFound),
     ] {
-        assert_eq!(cluster.admin().change_access(change, long()).wait().unwrap_err().kind(), kind);
+        assert_fails(cluster.admin().change_access(change, long_timeout()).wait(), kind);
     }
 }
 
 #[test]
 fn host_names_keys_and_the_kind_of_certificate_are_verified() {
-    let (cluster, other) = (Secure::start(1), Authority::new());
+    let (cluster, other) = (TlsCluster::start(1), TestCa::new());
     let by_name = cluster.nodes[0].address().replace("127.0.0.1", "localhost");
     assert_eq!(
         block_on(cluster.client(&by_name, "root")).err().unwrap().kind(),
@@ -170,7 +170,7 @@ fn host_names_keys_and_the_kind_of_certificate_are_verified() {
     let without_key = cluster.ca.issue("root", 3600);
     std::fs::copy(other.issue("root", 3600).join("tls.key"), without_key.join("tls.key")).unwrap();
     assert!(block_on(async {
-        cluster.wire(0, &Login::Certificate(without_key)).link(Hello::default()).await.is_err()
+        cluster.connect(0, &Login::Certificate(without_key)).link(Hello::default()).await.is_err()
     }));
 
     for (tls, kind) in [
@@ -187,7 +187,7 @@ fn host_names_keys_and_the_kind_of_certificate_are_verified() {
 
 #[test]
 fn a_client_refuses_a_server_with_a_user_certificate() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, tls) =
@@ -209,10 +209,10 @@ fn a_client_refuses_a_server_with_a_user_certificate() {
 
 #[test]
 fn a_connection_ends_when_its_certificate_expires() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
         let mut link = cluster
-            .wire(0, &Login::Certificate(cluster.ca.issue("root", 5)))
+            .connect(0, &Login::Certificate(cluster.ca.issue("root", 5)))
             .link(Hello::default())
             .await
             .unwrap();
@@ -221,8 +221,8 @@ fn a_connection_ends_when_its_certificate_expires() {
 }
 
 #[test]
-fn silent_connections_are_limited_and_lock_nobody_out() {
-    let cluster = Secure::start(1);
+fn idle_connections_are_limited_and_do_not_block_clients() {
+    let cluster = TlsCluster::start(1);
     let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
     let silent: Vec<_> =
         (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
@@ -236,8 +236,8 @@ fn silent_connections_are_limited_and_lock_nobody_out() {
 }
 
 #[test]
-fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
-    let ca = Authority::new();
+fn switching_from_tls_to_plaintext_requires_opt_in() {
+    let ca = TestCa::new();
     let mut options = ca.node_options();
     options.data_dir = Some(ca.dir.path().join("data"));
     Node::start_with(options.clone()).wait().unwrap().close().unwrap();
@@ -253,7 +253,7 @@ fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
 
 #[test]
 fn a_failed_first_start_with_tls_does_not_require_it_later() {
-    let (ca, plain) = (Authority::new(), Cluster::start(1, 1, true));
+    let (ca, plain) = (TestCa::new(), Cluster::start(1, 1, true));
     let mut options = ca.node_options();
     (options.data_dir, options.join) = (Some(ca.dir.path().join("data")), vec![plain.endpoints()]);
     assert!(Node::start_with(options.clone()).wait().is_err());
@@ -263,10 +263,10 @@ fn a_failed_first_start_with_tls_does_not_require_it_later() {
 
 #[test]
 fn raft_messages_from_a_non_member_count_as_denials() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
         let mut link =
-            cluster.wire(0, &cluster.ca.login("node")).link(Hello::default()).await.unwrap();
+            cluster.connect(0, &cluster.ca.login("node")).link(Hello::default()).await.unwrap();
         let body = Some(message::Append::default().into());
         let refused = link.call(message::Request { body, ..Default::default() }).await;
         assert_eq!(refused.err(), Some(Kind::PermissionDenied));
@@ -275,8 +275,8 @@ fn raft_messages_from_a_non_member_count_as_denials() {
 }
 
 #[test]
-fn concatenated_bundles_load_and_a_key_given_as_a_path_is_not_repeated() {
-    let (ca, other) = (Authority::new(), Authority::new());
+fn concatenated_bundles_load_and_errors_do_not_leak_the_key() {
+    let (ca, other) = (TestCa::new(), TestCa::new());
     let mut options = ca.node_options();
     let (dir, read) =
         (options.tls.dir.clone().unwrap(), |path| std::fs::read_to_string(path).unwrap());

@@ -9,12 +9,13 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDes
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use self::Needs::{Admin, AnyWrite, Backup, Node, Nothing, Read, ReadWrite, User, Write};
-use crate::plain::Raw;
-use crate::secure::{Authority, Link, Login, Secure, Wire, block_on, long};
+use self::Privilege::{Admin, AnyWrite, Backup, Node, Nothing, Read, ReadWrite, User, Write};
+use crate::cluster::{block_on, long_timeout};
+use crate::grpc::RawCodec;
+use crate::tls_cluster::{Connection, Link, Login, TestCa, TlsCluster};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Needs {
+enum Privilege {
     Nothing,
     User,
     Read,
@@ -32,7 +33,7 @@ const JOB: &str = r#"{"queue": "a2V5", "id": "00000000000000000000000000000000"}
 const CLAIM: &str = r#"{"claim": {"queue": "a2V5", "id": "00000000000000000000000000000000", "token": 1, "attempts": 1}}"#;
 
 /// `Peer.Link` is covered by `MESSAGES`. In base64, `a2V5` is "key" and `a2V6` is "kez".
-const RPCS: &[(&str, &str, Needs)] = &[
+const RPCS: &[(&str, &str, Privilege)] = &[
     ("distkv.v1.Kv.Get", r#"{"key": "a2V5"}"#, Read),
     ("distkv.v1.Kv.GetMany", r#"{"keys": ["a2V5"]}"#, Read),
     ("distkv.v1.Kv.Scan", r#"{"prefix": "a2V5"}"#, Read),
@@ -101,7 +102,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ),
 ];
 
-const MESSAGES: &[(&str, &str, Needs)] = &[
+const MESSAGES: &[(&str, &str, Privilege)] = &[
     ("execute", r#"{"get": {"key": "a2V5"}}"#, Read),
     ("execute", r#"{"get_many": {"keys": ["a2V5"]}}"#, Read),
     ("execute", r#"{"get_many": {"keys": ["a2V5", "a2V6"]}}"#, Admin),
@@ -248,15 +249,15 @@ fn encode(descriptor: MessageDescriptor, fields: Value) -> Bytes {
     DynamicMessage::deserialize(descriptor, fields).unwrap().encode_to_vec().into()
 }
 
-/// The denial that an RPC ends with, as its status or in its first result. Any other failure fails the test.
-async fn rpc(wire: &Wire, method: &MethodDescriptor, fields: &str) -> Option<Kind> {
+/// Returns the access denial in an RPC's status or first result. Panics on any other failure.
+async fn rpc(connection: &Connection, method: &MethodDescriptor, fields: &str) -> Option<Kind> {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    let request = wire.request(encode(method.input(), fields.parse().unwrap()));
+    let request = connection.request(encode(method.input(), fields.parse().unwrap()));
     let first: Result<_, Status> = async {
-        let mut client = tonic::client::Grpc::new(wire.channel.clone());
+        let mut client = tonic::client::Grpc::new(connection.channel.clone());
         client.ready().await.unwrap();
         client
-            .server_streaming(request, path.parse().unwrap(), Raw)
+            .server_streaming(request, path.parse().unwrap(), RawCodec)
             .await?
             .into_inner()
             .message()
@@ -281,60 +282,56 @@ async fn rpc(wire: &Wire, method: &MethodDescriptor, fields: &str) -> Option<Kin
     }
 }
 
-/// One kind of caller: what it may do, and how everything else is refused.
+/// A caller, its permissions, and the error expected for all other requests.
 struct Caller {
     name: &'static str,
     login: Login,
-    may: &'static [Needs],
+    privileges: &'static [Privilege],
     refusal: Kind,
 }
 
 impl Caller {
-    fn expects(&self, needs: Needs) -> Option<Kind> {
+    fn expected_denial(&self, needs: Privilege) -> Option<Kind> {
         match needs {
             Nothing => None,
-            AnyWrite if self.may.contains(&Write) => None,
-            Backup if self.may.contains(&Admin) => None,
-            ReadWrite => self.expects(Read).or(self.expects(Write)),
-            _ => (!self.may.contains(&needs)).then_some(self.refusal),
+            AnyWrite if self.privileges.contains(&Write) => None,
+            Backup if self.privileges.contains(&Admin) => None,
+            ReadWrite => self.expected_denial(Read).or(self.expected_denial(Write)),
+            _ => (!self.privileges.contains(&needs)).then_some(self.refusal),
         }
     }
 
-    async fn check_rpcs(&self, wire: &Wire) {
+    async fn check_rpcs(&self, connection: &Connection) {
         let methods = methods(&descriptors());
         for (name, fields, needs) in RPCS {
             let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
             assert_eq!(
-                rpc(wire, method, fields).await,
-                self.expects(*needs),
+                rpc(connection, method, fields).await,
+                self.expected_denial(*needs),
                 "{}: {name} {fields}",
                 self.name
             );
         }
     }
 
-    /// Sends each message as it is, for relaying to another node, and marked as forwarded.
+    /// Sends each message directly, as a relay request, and marked as forwarded.
     async fn check_messages(&self, link: &mut Link, other: u64) {
         let descriptor = descriptors().get_message_by_name("distkv.v1.Request").unwrap();
         for (name, fields, needs) in MESSAGES {
             let fields: Value = fields.parse().unwrap();
-            let relayed = self.expects(Node).map(|_| Kind::PermissionDenied);
+            let relayed = self.expected_denial(Node).map(|_| Kind::PermissionDenied);
             let mut requests = vec![
-                (json!({ *name: fields }), self.expects(*needs)),
+                (json!({ *name: fields }), self.expected_denial(*needs)),
                 (json!({ *name: fields, "relay_to": other.to_string() }), relayed),
             ];
             if *name == "execute" {
                 let mut forwarded = json!({ *name: fields });
                 forwarded[name]["hops"] = 1.into();
-                requests.push((forwarded, self.expects(Node)));
+                requests.push((forwarded, self.expected_denial(Node)));
             }
             for (request, expected) in requests {
-                let result = link
-                    .call(
-                        message::Request::decode(encode(descriptor.clone(), request.clone()))
-                            .unwrap(),
-                    )
-                    .await;
+                let bytes = encode(descriptor.clone(), request.clone());
+                let result = link.call(message::Request::decode(bytes).unwrap()).await;
                 // An allowed request may still fail, since most of these are empty.
                 let denial = result.err().filter(|kind| {
                     matches!(kind, Kind::Unauthenticated | Kind::PermissionDenied | Kind::Closed)
@@ -344,24 +341,22 @@ impl Caller {
         }
     }
 
-    async fn check(&self, cluster: &Secure) {
+    async fn check(&self, cluster: &TlsCluster) {
         for node in 0..2 {
-            self.check_rpcs(&cluster.wire(node, &self.login)).await;
-            let link = |hello| cluster.wire(node, &self.login).link(hello);
-            assert_eq!(
-                link(Hello { probe: true, ..Hello::default() }).await.err(),
-                self.expects(Node),
-                "{}",
-                self.name
-            );
-            if self.expects(Node).is_some() {
-                let snapshots = link(Hello { bulk: true, ..Hello::default() }).await;
-                assert_eq!(snapshots.err(), self.expects(Node), "{}", self.name);
+            self.check_rpcs(&cluster.connect(node, &self.login)).await;
+            let link = |hello| cluster.connect(node, &self.login).link(hello);
+            let check = |link: &Result<Link, Kind>, needs| {
+                let denial = link.as_ref().err().copied();
+                assert_eq!(denial, self.expected_denial(needs), "{}", self.name);
+            };
+            check(&link(Hello { probe: true, ..Hello::default() }).await, Node);
+            if self.expected_denial(Node).is_some() {
+                check(&link(Hello { bulk: true, ..Hello::default() }).await, Node);
             }
-            let (as_node, as_client) =
-                (link(Hello { node: 9, ..Hello::default() }).await, link(Hello::default()).await);
-            assert_eq!(as_node.as_ref().err().copied(), self.expects(Node), "{}", self.name);
-            assert_eq!(as_client.as_ref().err().copied(), self.expects(User), "{}", self.name);
+            let as_node = link(Hello { node: 9, ..Hello::default() }).await;
+            let as_client = link(Hello::default()).await;
+            check(&as_node, Node);
+            check(&as_client, User);
             // After a refused handshake the link is closed, so no message can be sent.
             if let Ok(mut link) = as_node.or(as_client) {
                 self.check_messages(&mut link, cluster.nodes[1 - node].id().0).await;
@@ -372,8 +367,8 @@ impl Caller {
 
 #[test]
 fn bad_credentials_allow_nothing() {
-    let (cluster, other) = (Secure::start(2), Authority::new());
-    let token = cluster.admin().create_token("root", long()).wait().unwrap();
+    let (cluster, other) = (TlsCluster::start(2), TestCa::new());
+    let token = cluster.admin().create_token("root", long_timeout()).wait().unwrap();
     for (name, login) in [
         ("plaintext", Login::Plaintext(None)),
         ("a token over plaintext", Login::Plaintext(Some(token.clone()))),
@@ -384,15 +379,17 @@ fn bad_credentials_allow_nothing() {
         ("an expired root", Login::Certificate(cluster.ca.issue("root", -60))),
         ("an expired node", Login::Certificate(cluster.ca.issue("node", -60))),
     ] {
-        block_on(Caller { name, login, may: &[], refusal: Kind::Unauthenticated }.check(&cluster));
+        block_on(
+            Caller { name, login, privileges: &[], refusal: Kind::Unauthenticated }.check(&cluster),
+        );
     }
 }
 
 #[test]
 fn valid_credentials_allow_exactly_what_was_granted() {
-    let cluster = Secure::start(2);
+    let cluster = TlsCluster::start(2);
     block_on(async {
-        let callers: [(_, _, &[Needs]); _] = [
+        let callers: [(_, _, &[Privilege]); _] = [
             ("an unknown user", cluster.ca.login("unknown"), &[]),
             (
                 "no permission",
@@ -408,7 +405,7 @@ fn valid_credentials_allow_exactly_what_was_granted() {
             ("a writer", cluster.user("writer", Permission::Write, "key").await, &[User, Write]),
             (
                 "a reader's token",
-                Login::Token(cluster.admin().create_token("reader", long()).await.unwrap()),
+                Login::Token(cluster.admin().create_token("reader", long_timeout()).await.unwrap()),
                 &[User, Read],
             ),
             (
@@ -424,36 +421,38 @@ fn valid_credentials_allow_exactly_what_was_granted() {
                 &[User, Read, Write, Admin, Node],
             ),
         ];
-        for (name, login, may) in callers {
-            Caller { name, login, may, refusal: Kind::PermissionDenied }.check(&cluster).await;
+        for (name, login, privileges) in callers {
+            Caller { name, login, privileges, refusal: Kind::PermissionDenied }
+                .check(&cluster)
+                .await;
         }
     });
 }
 
 #[test]
 fn a_reader_cannot_delete_a_prefix() {
-    let cluster = Secure::start(1);
-    cluster.admin().put("key".into(), "".into(), long()).wait().unwrap();
+    let cluster = TlsCluster::start(1);
+    cluster.admin().put("key".into(), "".into(), long_timeout()).wait().unwrap();
     block_on(async {
-        let wire = cluster.wire(0, &cluster.user("reader", Permission::Read, "key").await);
+        let connection = cluster.connect(0, &cluster.user("reader", Permission::Read, "key").await);
         let method = methods(&descriptors()).into_iter().find(|it| it.name() == "DeletePrefix");
-        let denial = rpc(&wire, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
+        let denial = rpc(&connection, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
         assert_eq!(denial, Some(Kind::PermissionDenied));
     });
-    assert!(cluster.admin().get("key".into(), long()).wait().unwrap().is_some());
+    assert!(cluster.admin().get("key".into(), long_timeout()).wait().unwrap().is_some());
 }
 
 #[test]
 fn a_grant_on_a_queue_allows_its_rpcs_and_no_other_queue() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     block_on(async {
-        let wire =
-            cluster.wire(0, &cluster.user("worker", Permission::ReadWrite, "_queues/key/").await);
+        let connection = cluster
+            .connect(0, &cluster.user("worker", Permission::ReadWrite, "_queues/key/").await);
         let methods = methods(&descriptors());
         for (name, fields, _) in RPCS.iter().filter(|row| row.1.contains("queue")) {
             let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
-            assert_eq!(rpc(&wire, method, fields).await, None, "{name}");
-            let other = rpc(&wire, method, &fields.replace("a2V5", "a2V6")).await;
+            assert_eq!(rpc(&connection, method, fields).await, None, "{name}");
+            let other = rpc(&connection, method, &fields.replace("a2V5", "a2V6")).await;
             assert_eq!(other, Some(Kind::PermissionDenied), "{name}");
         }
     });
@@ -461,11 +460,11 @@ fn a_grant_on_a_queue_allows_its_rpcs_and_no_other_queue() {
 
 #[test]
 fn revocations_reach_open_connections() {
-    let cluster = Secure::start(2);
+    let cluster = TlsCluster::start(2);
     block_on(async {
         let user = |name| cluster.user(name, Permission::ReadWrite, "key");
-        let token = cluster.admin().create_token("root", long()).await.unwrap();
-        let revocations: [(_, _, _, &[Needs]); _] = [
+        let token = cluster.admin().create_token("root", long_timeout()).await.unwrap();
+        let revocations: [(_, _, _, &[Privilege]); _] = [
             ("token", Login::Token(token.clone()), AccessChange::RevokeToken { id: token }, &[]),
             ("user", user("a").await, AccessChange::RemoveUser { user: "a".into() }, &[]),
             ("role", user("b").await, AccessChange::RemoveRole { role: "b".into() }, &[User]),
@@ -484,23 +483,23 @@ fn revocations_reach_open_connections() {
         ];
         let get =
             methods(&descriptors()).into_iter().find(|method| method.name() == "Get").unwrap();
-        for (name, login, revocation, may) in revocations {
+        for (name, login, revocation, privileges) in revocations {
             let mut open = Vec::new();
             for node in 0..2 {
-                let wire = cluster.wire(node, &login);
-                assert_eq!(rpc(&wire, &get, RPCS[0].1).await, None);
+                let connection = cluster.connect(node, &login);
+                assert_eq!(rpc(&connection, &get, RPCS[0].1).await, None);
                 open.push((
-                    wire,
-                    cluster.wire(node, &login).link(Hello::default()).await.unwrap(),
+                    connection,
+                    cluster.connect(node, &login).link(Hello::default()).await.unwrap(),
                     1 - node,
                 ));
             }
             cluster.change(revocation).await;
             let refusal =
                 if name == "token" { Kind::Unauthenticated } else { Kind::PermissionDenied };
-            let caller = Caller { name, login, may, refusal };
-            for (wire, mut link, other) in open {
-                caller.check_rpcs(&wire).await;
+            let caller = Caller { name, login, privileges, refusal };
+            for (connection, mut link, other) in open {
+                caller.check_rpcs(&connection).await;
                 caller.check_messages(&mut link, cluster.nodes[other].id().0).await;
             }
             caller.check(&cluster).await;

@@ -8,34 +8,40 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use kvcore::api::{
-    self, AccessChange, BackupInfo, BackupOptions, Bytes, CallOptions, Change, Client, Expiry,
-    Founding, Kind, Node, NodeConfig, NodeOptions, Permission, Progress, RestoreOptions,
-    ScanOptions, Survival,
+    self, AccessChange, BackupInfo, BackupOptions, Bytes, Change, Client, Expiry, Founding, Kind,
+    Node, NodeConfig, NodeOptions, Permission, Progress, RestoreOptions, ScanOptions, Survival,
 };
 use kvcore::backup::{Reader, Source};
 use tempfile::{TempDir, tempdir};
 
-use crate::cluster::{Cluster, End, TIMEOUT, eventually, get, metric, put};
-use crate::secure::{Secure, long};
-use crate::watches::thin;
+use crate::cluster::{
+    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_fails, eventually, get, long_timeout, metric, put,
+    put_with, thin_client, timeout_ms, write_atomically,
+};
+use crate::tls_cluster::TlsCluster;
 
-const HOUR: Duration = Duration::from_secs(3600);
-
-pub fn patient() -> BackupOptions {
+pub fn backup_options() -> BackupOptions {
     let mut options = BackupOptions::default();
     options.timeout = Some(TIMEOUT);
     options
 }
 
-pub fn online() -> RestoreOptions {
+pub fn restore_options() -> RestoreOptions {
     let mut options = RestoreOptions::default();
     options.timeout = Some(TIMEOUT);
     options
 }
 
 pub fn start(data_dir: Option<PathBuf>, partitions: Option<u16>) -> api::Result<Node> {
-    let founding = Founding { partitions, ..Founding::default() };
-    Node::start(NodeConfig { data_dir, founding, ..NodeConfig::default() }).wait()
+    let bootstrap = Founding { partitions, ..Founding::default() };
+    Node::start(NodeConfig { data_dir, founding: bootstrap, ..NodeConfig::default() }).wait()
+}
+
+/// Starts two nodes that join `first` concurrently.
+fn join_both(first: &Node, dirs: [&Path; 2]) -> [Node; 2] {
+    let base = NodeConfig { join: vec![first.address()], ..NodeConfig::default() };
+    dirs.map(|dir| Node::start(NodeConfig { data_dir: Some(dir.into()), ..base.clone() }))
+        .map(|starting| starting.wait().unwrap())
 }
 
 /// Every key with its value and revision.
@@ -50,7 +56,7 @@ pub fn contents(client: &Client) -> BTreeMap<Bytes, (Bytes, u64)> {
     }
 }
 
-/// A backup of an in-memory node with everything that a backup carries over or leaves out.
+/// A backup of an in-memory node that holds every kind of included and omitted data.
 struct Sample {
     dir: TempDir,
     file: PathBuf,
@@ -70,16 +76,17 @@ impl Sample {
         for (key, bytes) in
             [(&b"\0\xff"[..], 0), (b"large", 3 << 20), (b"larger", api::limits::VALUE_BYTES)]
         {
-            client.put(Bytes::from_static(key), vec![7; bytes].into(), long()).wait().unwrap();
+            client
+                .put(Bytes::from_static(key), vec![7; bytes].into(), long_timeout())
+                .wait()
+                .unwrap();
         }
-        let expiring = |key: &'static str, expiry| {
-            client.put_with(key.into(), "v".into(), expiry, None, long()).wait().unwrap()
-        };
+        let expiring = |key: &'static str, expiry| put_with(&client, key, expiry).unwrap();
         expiring("ttl", Expiry::After(HOUR));
         expiring("ttl cleared", Expiry::After(HOUR));
         put(&client, "ttl cleared", "v").unwrap();
         let keys = contents(&client);
-        let lease = client.lease(HOUR, long()).wait().unwrap();
+        let lease = client.lease(HOUR, long_timeout()).wait().unwrap();
         expiring("leased", Expiry::Lease(lease.id()));
         let lock = client.lock("job".into(), HOUR, None).wait().unwrap();
         for change in [
@@ -92,26 +99,27 @@ impl Sample {
             },
             AccessChange::GrantRole { user: "app".into(), role: "reader".into() },
         ] {
-            client.change_access(change, long()).wait().unwrap();
+            client.change_access(change, long_timeout()).wait().unwrap();
         }
         for user in ["app", "root"] {
-            client.create_token(user, long()).wait().unwrap();
+            client.create_token(user, long_timeout()).wait().unwrap();
         }
         let file = dir.path().join("backup");
-        let info = client.backup(file.clone(), patient()).wait().unwrap();
+        let info = client.backup(file.clone(), backup_options()).wait().unwrap();
         assert_eq!(metric(&node, "backups_in_progress"), 0);
         lock.release().wait().unwrap();
         let token = client.lock("job".into(), HOUR, None).wait().unwrap().token();
-        let access = client.access_list(long()).wait().unwrap();
+        let access = client.access_list(long_timeout()).wait().unwrap();
         Sample { dir, file, info, keys, access, token }
     }
 
     /// Returns a new fencing token.
     fn check(&self, client: &Client) -> u64 {
         assert!(contents(client) == self.keys, "the keys differ");
-        assert_eq!(client.access_list(long()).wait().unwrap(), self.access);
-        let remaining =
-            |key: &'static str| client.ttl(key.into(), long()).wait().unwrap().unwrap().remaining;
+        assert_eq!(client.access_list(long_timeout()).wait().unwrap(), self.access);
+        let remaining = |key: &'static str| {
+            client.ttl(key.into(), long_timeout()).wait().unwrap().unwrap().remaining
+        };
         assert!(
             remaining("ttl")
                 .is_some_and(|left| left > HOUR / 2 && left < HOUR + Duration::from_secs(1))
@@ -141,18 +149,13 @@ fn a_restored_directory_starts_a_cluster_that_others_join() {
 
     let first = start(Some(dir("first")), Some(8)).unwrap();
     let token = sample.check(&first.client().unwrap());
-    let join = |name| {
-        Node::start(NodeConfig {
-            data_dir: Some(dir(name)),
-            join: vec![first.address()],
-            ..NodeConfig::default()
-        })
-    };
-    let others = [join("second"), join("third")].map(|started| started.wait().unwrap());
+    let others = join_both(&first, [&dir("second"), &dir("third")]);
     let client = others[0].client().unwrap();
-    eventually("all replicas have arrived", || client.health(long()).wait().unwrap().is_empty());
+    eventually("the cluster is healthy", || {
+        client.health(long_timeout()).wait().unwrap().is_empty()
+    });
     first.close().unwrap();
-    eventually("the others lead", || client.count(Bytes::new(), long()).wait().is_ok());
+    eventually("the others lead", || client.count(Bytes::new(), long_timeout()).wait().is_ok());
     sample.check(&client);
 
     api::restore(sample.file.clone(), dir("again"), RestoreOptions::default()).wait().unwrap();
@@ -162,9 +165,9 @@ fn a_restored_directory_starts_a_cluster_that_others_join() {
 
 #[test]
 fn a_restore_from_a_cluster_with_tls_does_not_start_without_it() {
-    let (dir, secure) = (tempdir().unwrap(), Secure::start(1));
+    let (dir, secure) = (tempdir().unwrap(), TlsCluster::start(1));
     let (file, data) = (dir.path().join("backup"), dir.path().join("data"));
-    secure.admin().backup(file.clone(), patient()).wait().unwrap();
+    secure.admin().backup(file.clone(), backup_options()).wait().unwrap();
     api::restore(file, data.clone(), RestoreOptions::default()).wait().unwrap();
     assert!(start(Some(data.clone()), None).err().unwrap().message().contains("last ran with TLS"));
     let mut options = secure.ca.node_options();
@@ -177,16 +180,13 @@ fn a_restored_ttl_expires() {
     let (dir, node) = (tempdir().unwrap(), start(None, None).unwrap());
     let (client, file) = (node.client().unwrap(), dir.path().join("backup"));
     eventually("a backup has the key", || {
-        client
-            .put_with("key".into(), "v".into(), Expiry::After(Duration::from_secs(1)), None, long())
-            .wait()
-            .unwrap();
-        client.backup(file.clone(), patient()).wait().unwrap().keys == 1
+        put_with(&client, "key", Expiry::After(Duration::from_secs(1))).unwrap();
+        client.backup(file.clone(), backup_options()).wait().unwrap().keys == 1
     });
     api::restore(file.clone(), dir.path().join("data"), RestoreOptions::default()).wait().unwrap();
     let restored =
         [start(Some(dir.path().join("data")), None).unwrap(), start(None, None).unwrap()];
-    restored[1].client().unwrap().restore(file, online()).wait().unwrap();
+    restored[1].client().unwrap().restore(file, restore_options()).wait().unwrap();
     for node in &restored {
         eventually("it expires", || metric(node, "keys_expired_total") == 1);
     }
@@ -195,32 +195,31 @@ fn a_restored_ttl_expires() {
 #[test]
 fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
     let (sample, cluster) = (Sample::take(), Cluster::start(3, 8, false));
-    let client = thin(&cluster);
-    let ((reached, is_reached), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
-    let (mut options, resumed) = (online(), Mutex::new(resumed));
+    let client = thin_client(&cluster);
+    let ((reached, reached_rx), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
+    let (mut options, resumed) = (restore_options(), Mutex::new(resumed));
     options.progress = Some(Arc::new(move |progress: Progress| {
         if progress.keys > 0 && reached.send(()).is_ok() {
             resumed.lock().unwrap().recv().unwrap_err();
         }
     }));
     let interrupted = client.restore(sample.file.clone(), options);
-    is_reached.recv_timeout(TIMEOUT).unwrap();
+    reached_rx.recv_timeout(TIMEOUT).unwrap();
     interrupted.cancel();
-    assert_eq!(interrupted.wait().unwrap_err().kind(), Kind::Cancelled);
+    assert_fails(interrupted.wait(), Kind::Cancelled);
     drop(resume);
-    let brief = CallOptions { timeout: Some(Duration::from_millis(300)), ..CallOptions::default() };
     eventually("the errors name the restore", || {
-        let read = client.get("key 1".into(), brief.clone()).wait().unwrap_err();
-        let write = client.put("key 1".into(), "lost".into(), brief.clone()).wait().unwrap_err();
+        let read = client.get("key 1".into(), timeout_ms(300)).wait().unwrap_err();
+        let write = client.put("key 1".into(), "lost".into(), timeout_ms(300)).wait().unwrap_err();
         [read, write].iter().all(|error| error.to_string().contains("being restored"))
     });
-    eventually("health names it", || {
-        client.health(long()).wait().unwrap().concat().contains("being restored")
+    eventually("health reports the restore", || {
+        client.health(long_timeout()).wait().unwrap().concat().contains("being restored")
     });
 
-    assert_eq!(client.restore(sample.file.clone(), online()).wait().unwrap(), sample.info);
+    assert_eq!(client.restore(sample.file.clone(), restore_options()).wait().unwrap(), sample.info);
     sample.check(&client);
-    let error = client.restore(sample.file.clone(), online()).wait().unwrap_err();
+    let error = client.restore(sample.file.clone(), restore_options()).wait().unwrap_err();
     assert!(error.message().contains("already been restored"), "{error}");
     cluster.close();
 }
@@ -241,10 +240,7 @@ fn a_refused_restore_changes_nothing() {
         let error =
             api::restore(path(name), path("data"), RestoreOptions::default()).wait().unwrap_err();
         assert_eq!((error.kind(), path("data").exists()), (kind, false), "{error}");
-        assert_eq!(
-            empty.client().unwrap().restore(path(name), online()).wait().unwrap_err().kind(),
-            kind
-        );
+        assert_fails(empty.client().unwrap().restore(path(name), restore_options()).wait(), kind);
     }
     assert_eq!(put(&empty.client().unwrap(), "mine", "v").unwrap(), 1);
 
@@ -258,7 +254,7 @@ fn a_refused_restore_changes_nothing() {
     for (node, cause) in clusters {
         let client = node.client().unwrap();
         let before = contents(&client);
-        let error = client.restore(sample.file.clone(), online()).wait().unwrap_err();
+        let error = client.restore(sample.file.clone(), restore_options()).wait().unwrap_err();
         assert!(error.to_string().contains(cause), "{error}");
         assert_eq!(contents(&client), before);
     }
@@ -289,12 +285,12 @@ fn values(file: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_backup_is_one_instant_for_transactions_and_plain_writes() {
+fn a_backup_is_a_consistent_snapshot_under_concurrent_writes() {
     let (dir, cluster, done) =
         (tempdir().unwrap(), Cluster::start(3, 8, false), AtomicBool::new(false));
-    let (client, file) = (thin(&cluster), dir.path().join("backup"));
+    let (client, file) = (thin_client(&cluster), dir.path().join("backup"));
     std::thread::scope(|scope| {
-        let _end = End(&done);
+        let _stop_guard = StopOnDrop(&done);
         let rounds = || (1..).take_while(|_| !done.load(Ordering::Relaxed));
         let client = &client;
         scope.spawn(move || {
@@ -303,7 +299,7 @@ fn a_backup_is_one_instant_for_transactions_and_plain_writes() {
                     key: format!("together {n}").into(),
                     value: format!("{round}").into(),
                 };
-                client.commit(Vec::new(), (0..8).map(write).collect(), long()).wait().unwrap();
+                write_atomically(client, (0..8).map(write).collect()).unwrap();
             }
         });
         scope.spawn(move || {
@@ -315,7 +311,7 @@ fn a_backup_is_one_instant_for_transactions_and_plain_writes() {
         });
         let mut last = 0;
         let mut shows_a_later_state = || {
-            client.backup(file.clone(), patient()).wait().unwrap();
+            client.backup(file.clone(), backup_options()).wait().unwrap();
             let values = values(&file);
             let [together, in_order] = ["together", "in order"].map(|name| {
                 [0, 1, 2, 3, 4, 5, 6, 7].map(|n| {
@@ -341,16 +337,11 @@ fn salvage_prefers_the_most_advanced_replica_and_reports_quorums() {
     let root = tempdir().unwrap();
     let dirs = ["a", "b", "c"].map(|name| root.path().join(name));
     let first = start(Some(dirs[0].clone()), Some(2)).unwrap();
-    let join = |dir: &PathBuf| {
-        Node::start(NodeConfig {
-            data_dir: Some(dir.clone()),
-            join: vec![first.address()],
-            ..NodeConfig::default()
-        })
-    };
-    let [second, third] = [join(&dirs[1]), join(&dirs[2])].map(|started| started.wait().unwrap());
+    let [second, third] = join_both(&first, [&dirs[1], &dirs[2]]);
     let client = first.client().unwrap();
-    eventually("all replicas have arrived", || client.health(long()).wait().unwrap().is_empty());
+    eventually("the cluster is healthy", || {
+        client.health(long_timeout()).wait().unwrap().is_empty()
+    });
     assert!(api::salvage(&dirs).err().unwrap().message().contains("already open"));
     third.close().unwrap();
     (0..20).for_each(|n| assert!(put(&client, &format!("late {n}"), "v").unwrap() > 0));

@@ -1,9 +1,9 @@
 //! Tests of conditional writes through the public API.
 
 use bytes::Bytes;
-use kvcore::api::{CallOptions, Client, ClientOptions, Kind};
+use kvcore::api::{CallOptions, Client, Kind};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, long_timeout};
 
 fn if_revision(revision: u64) -> CallOptions {
     CallOptions { if_revision: Some(revision), ..CallOptions::default() }
@@ -14,9 +14,9 @@ fn if_absent() -> CallOptions {
 }
 
 #[test]
-fn a_condition_is_kept_at_every_node_and_says_what_holds() {
+fn conditions_are_enforced_at_every_node_and_conflicts_report_the_revision() {
     let cluster = Cluster::start(3, 8, false);
-    let thin = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
+    let thin = cluster.connect();
     let clients = [cluster.client(0), cluster.client(1), cluster.client(2), thin];
     let (key, value) = (Bytes::from_static(b"key"), Bytes::from_static(b"value"));
     for (number, client) in clients.iter().enumerate() {
@@ -48,14 +48,13 @@ fn a_condition_is_kept_at_every_node_and_says_what_holds() {
 
 #[test]
 #[ignore = "long: make test-full"]
-fn counters_are_exact_while_a_node_comes_and_goes() {
-    const EACH: u64 = 100;
+fn counters_are_exact_across_a_node_restart() {
+    const INCREMENTS_PER_CLIENT: u64 = 100;
     const COUNTERS: u64 = 10;
     let mut cluster = Cluster::start(3, 8, true);
-    let endpoints = cluster.endpoints();
-    let thin = || Client::connect(&endpoints, ClientOptions::default()).wait().unwrap();
-    let clients: Vec<Client> =
-        (0..8).map(|n| if n % 3 == 2 { thin() } else { cluster.client(n % 3) }).collect();
+    let clients: Vec<Client> = (0..8)
+        .map(|n| if n % 3 == 2 { cluster.connect() } else { cluster.client(n % 3) })
+        .collect();
     let counter = |number: u64| Bytes::from(format!("counter {}", number % COUNTERS));
     let number = |value: &[u8]| u64::from_le_bytes(value.try_into().unwrap());
     std::thread::scope(|scope| {
@@ -63,16 +62,16 @@ fn counters_are_exact_while_a_node_comes_and_goes() {
             .iter()
             .map(|client| {
                 scope.spawn(move || {
-                    for made in 0..EACH {
+                    for index in 0..INCREMENTS_PER_CLIENT {
                         let plus_one = move |found: Option<kvcore::api::Entry>| {
                             let before = found.map_or(0, |entry| number(&entry.value));
                             Some(Bytes::copy_from_slice(&(before + 1).to_le_bytes()))
                         };
-                        let options = CallOptions {
-                            timeout: Some(std::time::Duration::from_secs(60)),
-                            ..CallOptions::default()
-                        };
-                        client.update(counter(made), plus_one, options).wait().unwrap().unwrap();
+                        client
+                            .update(counter(index), plus_one, long_timeout())
+                            .wait()
+                            .unwrap()
+                            .unwrap();
                     }
                 })
             })
@@ -81,9 +80,9 @@ fn counters_are_exact_while_a_node_comes_and_goes() {
         cluster.restart(2);
         incrementing.into_iter().for_each(|thread| thread.join().unwrap());
     });
-    for made in 0..COUNTERS {
-        let entry = clients[0].get(counter(made), CallOptions::default()).wait().unwrap().unwrap();
-        assert_eq!(number(&entry.value), EACH / COUNTERS * clients.len() as u64);
+    for index in 0..COUNTERS {
+        let entry = clients[0].get(counter(index), CallOptions::default()).wait().unwrap().unwrap();
+        assert_eq!(number(&entry.value), INCREMENTS_PER_CLIENT / COUNTERS * clients.len() as u64);
     }
     drop(clients);
     cluster.close();

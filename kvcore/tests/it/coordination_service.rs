@@ -11,14 +11,13 @@ use kvcore::rpc::message::{
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::cluster::{Cluster, put};
-use crate::secure::block_on;
+use crate::cluster::{Cluster, block_on, put};
+use crate::grpc::{assert_code, channel};
 
 const HOUR_MS: u64 = 3_600_000;
 
 async fn connect(cluster: &Cluster, node: usize) -> CoordinationClient<Channel> {
-    let address = format!("http://{}", cluster.node(node).address());
-    CoordinationClient::new(Channel::from_shared(address).unwrap().connect().await.unwrap())
+    CoordinationClient::new(channel(cluster, node).await)
 }
 
 fn write(key: &'static str, expiry: Option<Expiry>) -> WriteRequest {
@@ -73,7 +72,7 @@ fn a_watch_lists_then_streams_and_resumes_on_another_node() {
         }
         assert_eq!(all, [("k2".into(), Some("v".into())), ("k2".into(), None)]);
         for bad in [watch("nonsense"), WatchRequest::default()] {
-            assert_eq!(client.watch(bad).await.unwrap_err().code(), Code::InvalidArgument);
+            assert_code(client.watch(bad).await, Code::InvalidArgument);
         }
     });
     cluster.close();
@@ -102,22 +101,16 @@ fn a_lease_is_granted_renewed_and_revoked() {
             client.get_ttl(GetTtlRequest { key: "k".into() }).await.unwrap().into_inner().revision,
             0
         );
-        assert_eq!(
-            client.renew_lease(LeaseRequest { lease }).await.unwrap_err().code(),
-            Code::NotFound
-        );
-        assert_eq!(
-            client.write(write("k", Some(Expiry::Lease(lease)))).await.unwrap_err().code(),
-            Code::NotFound
-        );
+        assert_code(client.renew_lease(LeaseRequest { lease }).await, Code::NotFound);
+        assert_code(client.write(write("k", Some(Expiry::Lease(lease)))).await, Code::NotFound);
         for ttl_ms in [0, u64::MAX] {
-            assert_eq!(
-                client.grant_lease(GrantLeaseRequest { ttl_ms }).await.unwrap_err().code(),
-                Code::InvalidArgument
+            assert_code(
+                client.grant_lease(GrantLeaseRequest { ttl_ms }).await,
+                Code::InvalidArgument,
             );
-            assert_eq!(
-                client.write(write("k", Some(Expiry::TtlMs(ttl_ms)))).await.unwrap_err().code(),
-                Code::InvalidArgument
+            assert_code(
+                client.write(write("k", Some(Expiry::TtlMs(ttl_ms)))).await,
+                Code::InvalidArgument,
             );
         }
     });
@@ -125,7 +118,7 @@ fn a_lease_is_granted_renewed_and_revoked() {
 }
 
 #[test]
-fn a_lock_fences_writes_until_its_ttl_is_over() {
+fn a_lock_fences_writes_until_it_expires() {
     let cluster = Cluster::start(1, 4, false);
     block_on(async {
         let mut client = connect(&cluster, 0).await;
@@ -133,7 +126,7 @@ fn a_lock_fences_writes_until_its_ttl_is_over() {
             LockRequest { name: "name".into(), ttl_ms: HOUR_MS, ..LockRequest::default() };
         let lock = client.lock(request.clone()).await.unwrap().into_inner();
         assert!(lock.key == "_locks/name" && lock.remaining_ms > HOUR_MS / 2, "{lock:?}");
-        assert_eq!(client.lock(request.clone()).await.unwrap_err().code(), Code::Aborted);
+        assert_code(client.lock(request.clone()).await, Code::Aborted);
         let fence = Some(KeyCheck { key: lock.key.clone(), revision: lock.token });
         let fenced = WriteRequest { fence, ..write("k", None) };
         client.write(fenced.clone()).await.unwrap();
@@ -143,8 +136,8 @@ fn a_lock_fences_writes_until_its_ttl_is_over() {
         let next =
             client.lock(LockRequest { wait_ms: 60_000, ..request }).await.unwrap().into_inner();
         assert!(next.token > lock.token);
-        assert_eq!(client.write(fenced).await.unwrap_err().code(), Code::Aborted);
-        assert_eq!(client.set_ttl(shorten).await.unwrap_err().code(), Code::Aborted);
+        assert_code(client.write(fenced).await, Code::Aborted);
+        assert_code(client.set_ttl(shorten).await, Code::Aborted);
     });
     cluster.close();
 }

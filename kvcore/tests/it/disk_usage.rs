@@ -1,12 +1,9 @@
-//! A store's disk usage follows its data.
+//! Tests that disk usage grows and shrinks with the data.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use kvcore::api::{Node, NodeConfig};
-
-use crate::cluster::{eventually, get, put};
-use crate::secure::long;
+use crate::cluster::{eventually, get, long_timeout, put, start_in};
 
 const MIB: u64 = 1 << 20;
 const SMALL: u64 = 8 * MIB;
@@ -17,40 +14,36 @@ fn usage(path: &Path) -> u64 {
     own + inside.map(|entry| usage(&entry.path())).sum::<u64>()
 }
 
-fn start(dir: &Path) -> Node {
-    Node::start(NodeConfig { data_dir: Some(dir.into()), ..NodeConfig::default() }).wait().unwrap()
-}
-
 #[test]
 fn a_small_store_stays_small_however_often_it_is_opened() {
     let dir = tempfile::tempdir().unwrap();
     let value = "x".repeat(20_000);
     for round in 0..15 {
-        let node = start(dir.path());
+        let node = start_in(dir.path());
         put(&node.client().unwrap(), &format!("key/{round}"), &value).unwrap();
         eventually("the directory is small", || usage(dir.path()) < SMALL);
         node.close().unwrap();
     }
-    assert_eq!(get(&start(dir.path()).client().unwrap(), "key/0").unwrap(), Some(value));
+    assert_eq!(get(&start_in(dir.path()).client().unwrap(), "key/0").unwrap(), Some(value));
 }
 
 #[test]
 fn the_reserve_grows_with_the_log_and_both_shrink_when_overwrites_stop() {
     let dir = tempfile::tempdir().unwrap();
-    let node = start(dir.path());
+    let node = start_in(dir.path());
     let (client, reserve) = (node.client().unwrap(), dir.path().join("reserve"));
     assert!((MIB..=4 * MIB).contains(&usage(&reserve)));
     for round in 0..200 {
-        client.put("key".into(), vec![round; 100_000].into(), long()).wait().unwrap();
+        client.put("key".into(), vec![round; 100_000].into(), long_timeout()).wait().unwrap();
     }
     eventually("the reserve grows", || usage(&reserve) >= 32 * MIB);
     eventually("the reserve shrinks", || usage(&reserve) <= 4 * MIB);
     drop(client);
     node.close().unwrap();
     // The last segment keeps its size until another one replaces it.
-    let node = start(dir.path());
+    let node = start_in(dir.path());
     eventually("the directory is small", || usage(dir.path()) < SMALL);
-    let entry = node.client().unwrap().get("key".into(), long()).wait().unwrap().unwrap();
+    let entry = node.client().unwrap().get("key".into(), long_timeout()).wait().unwrap().unwrap();
     assert_eq!(entry.value, vec![199; 100_000]);
 }
 
@@ -60,12 +53,12 @@ fn a_store_that_is_closed_after_many_overwrites_is_small_again() {
     // A busy machine may not finish within one close.
     let mut rounds = 0..200;
     eventually("the closed directory is small", || {
-        let node = start(dir.path());
+        let node = start_in(dir.path());
         let client = node.client().unwrap();
         for round in &mut rounds {
-            client.put("key".into(), vec![round; 100_000].into(), long()).wait().unwrap();
+            client.put("key".into(), vec![round; 100_000].into(), long_timeout()).wait().unwrap();
         }
-        let entry = client.get("key".into(), long()).wait().unwrap().unwrap();
+        let entry = client.get("key".into(), long_timeout()).wait().unwrap().unwrap();
         assert_eq!(entry.value, vec![199; 100_000]);
         node.close().unwrap();
         usage(dir.path()) < SMALL

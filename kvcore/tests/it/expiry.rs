@@ -4,23 +4,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Check, Client, Error, Expiry, Kind, Node, NodeConfig, NodeOptions,
-    Result, WatchOptions,
+    Bytes, CallOptions, Change, Check, Client, Error, Expiry, Kind, Node, NodeOptions, Result,
+    WatchOptions,
 };
 
-use crate::cluster::{Cluster, End, TIMEOUT, eventually, get, metric, put};
-use crate::secure::long;
-use crate::watches::{next, open, thin};
+use crate::cluster::{
+    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_error, assert_fails, count, eventually, get,
+    long_timeout, metric, put, put_with, start_in, thin_client,
+};
+use crate::watches::{next, open};
 
 const SHORT: Duration = Duration::from_millis(300);
-const HOUR: Duration = Duration::from_secs(3600);
 
-fn put_with(client: &Client, key: impl Into<Bytes>, expiry: Expiry) -> Result<u64> {
-    client.put_with(key.into(), "v".into(), expiry, None, long()).wait()
-}
-
-fn count(client: &Client, prefix: &'static str) -> u64 {
-    client.count(prefix.into(), long()).wait().unwrap()
+fn remaining(client: &Client, key: &'static str) -> Duration {
+    client.ttl(key.into(), long_timeout()).wait().unwrap().unwrap().remaining.unwrap()
 }
 
 fn total(cluster: &Cluster, series: &str) -> u64 {
@@ -30,15 +27,18 @@ fn total(cluster: &Cluster, series: &str) -> u64 {
 #[test]
 fn keys_of_a_transaction_expire_after_their_ttl_with_events() {
     let cluster = Cluster::start(3, 8, false);
-    let client = thin(&cluster);
-    let (watch, begun) = (open(&client, WatchOptions::prefix("")), Instant::now());
+    let client = thin_client(&cluster);
+    let (watch, started) = (open(&client, WatchOptions::prefix("")), Instant::now());
     let write = |n| {
         let expiry = if n < 3000 { Expiry::After(SHORT) } else { Expiry::Never };
         (Change::Put { key: format!("{n}").into(), value: Bytes::new() }, expiry)
     };
-    client.commit_with(Vec::new(), (0..3010).map(write).collect(), None, long()).wait().unwrap();
+    client
+        .commit_with(Vec::new(), (0..3010).map(write).collect(), None, long_timeout())
+        .wait()
+        .unwrap();
     let deletes = (0..6010).filter(|_| next(&watch).value.is_none());
-    assert_eq!(deletes.inspect(|_| assert!(begun.elapsed() >= SHORT)).count(), 3000);
+    assert_eq!(deletes.inspect(|_| assert!(started.elapsed() >= SHORT)).count(), 3000);
     assert_eq!(count(&client, ""), 10);
     eventually("the metric counts them", || total(&cluster, "keys_expired_total") == 3000);
     cluster.close();
@@ -47,14 +47,15 @@ fn keys_of_a_transaction_expire_after_their_ttl_with_events() {
 #[test]
 fn a_key_that_transactions_keep_locking_still_expires() {
     let cluster = Cluster::start(3, 8, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let revision = put_with(&client, "hot", Expiry::After(Duration::from_secs(1))).unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     let check_until_gone = |writer: usize| loop {
-        assert!(begun.elapsed() < TIMEOUT, "the key has not expired");
+        assert!(started.elapsed() < TIMEOUT, "the key has not expired");
         let put = |n| Change::Put { key: format!("{writer}/{n}").into(), value: Bytes::new() };
         let checks = vec![Check::revision("hot", revision)];
-        if let Err(error) = client.commit(checks, (0..8).map(put).collect(), long()).wait() {
+        if let Err(error) = client.commit(checks, (0..8).map(put).collect(), long_timeout()).wait()
+        {
             break assert_eq!(error.kind(), Kind::Conflict, "{error}");
         }
     };
@@ -68,39 +69,32 @@ fn a_key_that_transactions_keep_locking_still_expires() {
 }
 
 #[test]
-fn a_store_that_is_reopened_has_expired_what_became_due_while_it_was_closed() {
+fn keys_that_expire_during_downtime_are_absent_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    let start = || {
-        Node::start(NodeConfig { data_dir: Some(dir.path().into()), ..NodeConfig::default() })
-            .wait()
-            .unwrap()
-    };
-    let (node, ttl) = (start(), Duration::from_secs(2));
+    let (node, ttl) = (start_in(dir.path()), Duration::from_secs(2));
     let client = node.client().unwrap();
     put_with(&client, "later", Expiry::After(HOUR)).unwrap();
-    let lease = client.lease(ttl, long()).wait().unwrap();
+    let lease = client.lease(ttl, long_timeout()).wait().unwrap();
     put_with(&client, "leased", Expiry::Lease(lease.id())).unwrap();
     put_with(&client, "soon", Expiry::After(ttl)).unwrap();
     node.close().unwrap();
     let closed = Instant::now();
     assert!(lease.is_lost());
-    eventually("the TTL is over", || closed.elapsed() > ttl);
-    let node = start();
+    eventually("the TTL has elapsed", || closed.elapsed() > ttl);
+    let node = start_in(dir.path());
     let client = node.client().unwrap();
     assert_eq!((get(&client, "soon").unwrap(), get(&client, "leased").unwrap()), (None, None));
-    assert!(
-        client.ttl("later".into(), long()).wait().unwrap().unwrap().remaining.unwrap()
-            <= HOUR - ttl
-    );
+    assert!(remaining(&client, "later") <= HOUR - ttl);
     node.close().unwrap();
 }
 
 #[test]
 fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
     let cluster = Cluster::start(3, 8, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     for _ in 0..5 {
-        let (lease, written) = (client.lease(HOUR, long()).wait().unwrap(), AtomicU64::new(0));
+        let (lease, written) =
+            (client.lease(HOUR, long_timeout()).wait().unwrap(), AtomicU64::new(0));
         let expiry = Expiry::Lease(lease.id());
         std::thread::scope(|scope| {
             for keys in [1, 1, 3, 3] {
@@ -111,8 +105,9 @@ fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
                             || format!("k/{}", written.fetch_add(1, Ordering::Relaxed)).into();
                         let writes = (0..keys)
                             .map(|_| (Change::Put { key: key(), value: Bytes::new() }, expiry));
-                        if let Err(error) =
-                            client.commit_with(Vec::new(), writes.collect(), None, long()).wait()
+                        if let Err(error) = client
+                            .commit_with(Vec::new(), writes.collect(), None, long_timeout())
+                            .wait()
                         {
                             break error;
                         }
@@ -134,12 +129,12 @@ fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
 #[test]
 fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
     let cluster = Cluster::start(3, 4, false);
-    let (client, other) = (thin(&cluster), thin(&cluster));
-    let dropped = client.lease(HOUR, long()).wait().unwrap();
+    let (client, other) = (thin_client(&cluster), thin_client(&cluster));
+    let dropped = client.lease(HOUR, long_timeout()).wait().unwrap();
     put_with(&client, "dropped", Expiry::Lease(dropped.id())).unwrap();
     drop(dropped);
     eventually("its key is gone", || count(&other, "") == 0);
-    let lease = client.lease(Duration::from_secs(3), long()).wait().unwrap();
+    let lease = client.lease(Duration::from_secs(3), long_timeout()).wait().unwrap();
     for n in 0..8 {
         put_with(&other, format!("{n}"), Expiry::Lease(lease.id())).unwrap();
     }
@@ -147,41 +142,34 @@ fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
     client.close();
     lost.wait_for(TIMEOUT).unwrap().unwrap();
     eventually("its keys are gone", || count(&other, "") == 0);
-    assert_eq!(
-        put_with(&other, "late", Expiry::Lease(lease.id())).unwrap_err().kind(),
-        Kind::NotFound
-    );
+    assert_fails(put_with(&other, "late", Expiry::Lease(lease.id())), Kind::NotFound);
     cluster.close();
 }
 
 #[test]
 fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
     let mut cluster = Cluster::start(3, 2, true);
-    let (client, ttl) = (thin(&cluster), Duration::from_secs(2));
-    let lease = client.lease(ttl, long()).wait().unwrap();
+    let (client, ttl) = (thin_client(&cluster), Duration::from_secs(2));
+    let lease = client.lease(ttl, long_timeout()).wait().unwrap();
     put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
     (0..2).for_each(|node| cluster.stop(node));
     lease.lost().wait_for(TIMEOUT).unwrap().unwrap();
     (0..2).for_each(|node| cluster.restart(node));
-    eventually("it is renewed again", || {
-        !client.ttl("k".into(), long()).wait().unwrap().unwrap().remaining.unwrap().is_zero()
-    });
+    eventually("it is renewed again", || !remaining(&client, "k").is_zero());
     cluster.close();
 }
 
 #[test]
-fn a_lone_server_that_restarts_lets_holders_renew_and_they_learn_of_the_gap() {
+fn a_lease_renews_after_a_single_node_restart_but_reports_the_loss() {
     let mut cluster = Cluster::start(1, 2, true);
-    let (client, ttl) = (thin(&cluster), Duration::from_secs(2));
-    let lease = client.lease(ttl, long()).wait().unwrap();
+    let (client, ttl) = (thin_client(&cluster), Duration::from_secs(2));
+    let lease = client.lease(ttl, long_timeout()).wait().unwrap();
     put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
     cluster.stop(0);
     let stopped = Instant::now();
-    eventually("the TTL is over", || stopped.elapsed() > ttl);
+    eventually("the TTL has elapsed", || stopped.elapsed() > ttl);
     cluster.restart(0);
-    eventually("it is renewed again", || {
-        !client.ttl("k".into(), long()).wait().unwrap().unwrap().remaining.unwrap().is_zero()
-    });
+    eventually("it is renewed again", || !remaining(&client, "k").is_zero());
     assert!(lease.is_lost());
     cluster.close();
 }
@@ -190,11 +178,11 @@ fn a_lone_server_that_restarts_lets_holders_renew_and_they_learn_of_the_gap() {
 fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
     let cluster = Cluster::start(3, 4, true);
     let (done, held, last) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
-    let turns = [const { AtomicU64::new(0) }; 6];
+    let acquisitions = [const { AtomicU64::new(0) }; 6];
     std::thread::scope(|scope| {
-        let _end = End(&done);
-        for (number, turns) in turns.iter().enumerate() {
-            let client = if number < 3 { cluster.client(number) } else { thin(&cluster) };
+        let _stop_guard = StopOnDrop(&done);
+        for (number, acquisitions) in acquisitions.iter().enumerate() {
+            let client = if number < 3 { cluster.client(number) } else { thin_client(&cluster) };
             let (done, held, last) = (&done, &held, &last);
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
@@ -202,17 +190,23 @@ fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
                     assert!(!held.swap(true, Ordering::SeqCst));
                     assert!(last.swap(lock.token(), Ordering::SeqCst) < lock.token());
                     client
-                        .put_with("k".into(), "".into(), Expiry::Never, Some(lock.fence()), long())
+                        .put_with(
+                            "k".into(),
+                            "".into(),
+                            Expiry::Never,
+                            Some(lock.fence()),
+                            long_timeout(),
+                        )
                         .wait()
                         .unwrap();
                     held.store(false, Ordering::SeqCst);
                     assert!(lock.release().wait().unwrap());
-                    turns.fetch_add(1, Ordering::Relaxed);
+                    acquisitions.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
-        eventually("each has had ten turns", || {
-            turns.iter().all(|it| it.load(Ordering::Relaxed) >= 10)
+        eventually("each client has locked ten times", || {
+            acquisitions.iter().all(|it| it.load(Ordering::Relaxed) >= 10)
         });
     });
     cluster.close();
@@ -234,9 +228,9 @@ fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
             tx.fence(lock.fence())?;
             tx.put("k".into(), "".into())
         },
-        long(),
+        long_timeout(),
     );
-    let options = CallOptions { if_absent: true, ..long() };
+    let options = CallOptions { if_absent: true, ..long_timeout() };
     let put = client.put_with("k".into(), "".into(), Expiry::Never, Some(lock.fence()), options);
     for error in [fenced.unwrap_err(), put.wait().unwrap_err()] {
         assert_eq!(
@@ -256,7 +250,7 @@ fn a_cancelled_waiter_does_not_keep_the_lock() {
     let waiter = client.lock("name".into(), HOUR, None);
     eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
     waiter.cancel();
-    assert_eq!(waiter.wait().unwrap_err().kind(), Kind::Cancelled);
+    assert_fails(waiter.wait(), Kind::Cancelled);
     lock.release().wait().unwrap();
     drop(client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap());
     cluster.close();
@@ -266,7 +260,7 @@ fn a_cancelled_waiter_does_not_keep_the_lock() {
 fn a_lock_that_is_dropped_with_its_client_is_released() {
     let cluster = Cluster::start(1, 1, false);
     let name = || Bytes::from("name");
-    drop(thin(&cluster).lock(name(), HOUR, None).wait().unwrap());
+    drop(thin_client(&cluster).lock(name(), HOUR, None).wait().unwrap());
     drop(cluster.client(0).lock(name(), HOUR, Some(TIMEOUT)).wait().unwrap());
     cluster.close();
 }
@@ -281,32 +275,29 @@ fn coordination_is_refused_until_the_upgrade_is_finalized() {
     let all = || {
         [
             put_with(&client, "k", Expiry::After(HOUR)).map(drop),
-            client.set_ttl("k".into(), None, long()).wait().map(drop),
-            client.ttl("k".into(), long()).wait().map(drop),
-            client.lease(HOUR, long()).wait().map(drop),
+            client.set_ttl("k".into(), None, long_timeout()).wait().map(drop),
+            client.ttl("k".into(), long_timeout()).wait().map(drop),
+            client.lease(HOUR, long_timeout()).wait().map(drop),
             client.lock("name".into(), HOUR, None).wait().map(drop),
             client.watch(WatchOptions::key("k")).wait().map(drop),
         ]
     };
     for error in all().map(Result::unwrap_err) {
-        assert!(
-            error.kind() == Kind::Unsupported && error.message().contains("level 4"),
-            "{error}"
-        );
+        assert_error(&error, Kind::Unsupported, "level 4");
     }
-    client.finalize_upgrade(long()).wait().unwrap();
+    client.finalize_upgrade(long_timeout()).wait().unwrap();
     all().into_iter().for_each(Result::unwrap);
     node.close().unwrap();
 }
 
 #[test]
-fn concurrent_puts_keep_their_own_ttls_also_if_their_partition_has_split() {
+fn concurrent_puts_keep_their_own_ttls_even_after_a_split() {
     let cluster = Cluster::start(1, 1, true);
-    let (client, keys) = (thin(&cluster), crate::splits::keys("k", 200));
+    let (client, keys) = (thin_client(&cluster), crate::splits::keys("k", 200));
     let days = |index: usize| Duration::from_secs(86_400) * (index as u32 + 1);
     put_with(&client, "first", Expiry::After(HOUR)).unwrap();
     for splits in [&[][..], &[0]] {
-        crate::splits::split(&thin(&cluster), splits);
+        crate::splits::split(&thin_client(&cluster), splits);
         // Each key is put twice, and the higher revision must win with its own TTL.
         let puts = Vec::from_iter((0..2 * keys.len()).map(|nth| {
             client.put_with(
@@ -314,13 +305,13 @@ fn concurrent_puts_keep_their_own_ttls_also_if_their_partition_has_split() {
                 "v".into(),
                 Expiry::After(days(nth)),
                 None,
-                long(),
+                long_timeout(),
             )
         }));
         let revisions = Vec::from_iter(puts.into_iter().map(|put| put.wait().unwrap()));
         for (index, key) in keys.iter().enumerate() {
             let last = std::cmp::max_by_key(2 * index, 2 * index + 1, |nth| revisions[*nth]);
-            let ttl = client.ttl(key.clone(), long()).wait().unwrap().unwrap();
+            let ttl = client.ttl(key.clone(), long_timeout()).wait().unwrap().unwrap();
             assert_eq!(ttl.revision, revisions[last]);
             assert!(days(last).abs_diff(ttl.remaining.unwrap()) < days(0) / 2);
         }

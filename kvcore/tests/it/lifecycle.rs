@@ -1,8 +1,5 @@
 //! Repeatedly starts, closes and cancels nodes in one process, and checks for leaks.
 
-// All of this is test code: whatever goes wrong here is a failed test.
-
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,18 +7,13 @@ use kvcore::api::{Client, ClientOptions, Node};
 use kvcore::types::Kind;
 use kvcore::types::config::NodeConfig;
 
-use crate::cluster::{eventually, get, put};
+use crate::cluster::{eventually, get, put, unused_address};
 
 fn config(dir: &Path, listen: &str) -> NodeConfig {
     let (data_dir, listen) = (Some(dir.to_owned()), listen.to_owned());
     let mut config = NodeConfig { data_dir, listen, ..NodeConfig::default() };
     config.founding.partitions = Some(4);
     config
-}
-
-/// A port that nobody listens on.
-fn unused_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 fn threads() -> usize {
@@ -32,13 +24,12 @@ fn files() -> usize {
     std::fs::read_dir("/proc/self/fd").unwrap().count()
 }
 
-// One test, since threads and files are counted for the whole process.
 #[test]
-fn nothing_is_left_of_closed_and_abandoned_nodes() {
+fn closed_and_cancelled_nodes_leak_nothing() {
     // Threads and descriptors are counted for the whole process, so no other test may share it.
     if std::env::var_os("OWN_PROCESS").is_none() {
         let child = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "lifecycle::nothing_is_left_of_closed_and_abandoned_nodes"])
+            .args(["--exact", "lifecycle::closed_and_cancelled_nodes_leak_nothing"])
             .env("OWN_PROCESS", "1")
             .output()
             .unwrap();
@@ -47,12 +38,12 @@ fn nothing_is_left_of_closed_and_abandoned_nodes() {
     }
     let dir = tempfile::tempdir().unwrap();
     let address = unused_address();
-    opened_and_closed(dir.path(), &address);
-    given_up_while_joining_nobody(dir.path());
-    given_up_while_starting(dir.path());
+    open_and_close(dir.path(), &address);
+    cancel_during_join(dir.path());
+    cancel_during_startup(dir.path());
 }
 
-fn opened_and_closed(dir: &Path, address: &str) {
+fn open_and_close(dir: &Path, address: &str) {
     let dir = dir.join("closed");
     let round = |number: u32| {
         let node = Node::start(config(&dir, address)).wait().unwrap();
@@ -64,7 +55,7 @@ fn opened_and_closed(dir: &Path, address: &str) {
         put(&client, "round", &number.to_string()).unwrap();
         let thin = Client::connect(address, ClientOptions::default()).wait().unwrap();
         assert_eq!(get(&thin, "round").unwrap(), Some(number.to_string()));
-        // In any order.
+        // Close in both orders.
         if number.is_multiple_of(2) {
             thin.close();
             node.close().unwrap();
@@ -73,7 +64,7 @@ fn opened_and_closed(dir: &Path, address: &str) {
             drop((client, thin));
         }
     };
-    // The first round makes what stays for the process, such as RocksDB's own threads.
+    // The first round creates process-wide resources, such as RocksDB's threads.
     round(0);
     let before = threads();
     for number in 1..=20 {
@@ -82,25 +73,25 @@ fn opened_and_closed(dir: &Path, address: &str) {
     eventually("all threads have ended", || threads() <= before);
 }
 
-fn given_up_while_joining_nobody(dir: &Path) {
-    let (dir, address) = (dir.join("lonely"), unused_address());
+fn cancel_during_join(dir: &Path) {
+    let (dir, address) = (dir.join("joining"), unused_address());
     for _ in 0..5 {
-        let lonely = NodeConfig { join: vec![unused_address()], ..config(&dir, &address) };
-        let start = Node::start(lonely);
+        let joining = NodeConfig { join: vec![unused_address()], ..config(&dir, &address) };
+        let start = Node::start(joining);
         let started = start.wait_for(Duration::from_millis(150));
         start.cancel();
         let kind = started.unwrap_or_else(|| start.wait()).err().unwrap().kind();
-        // The port may take a moment to be let go of by the one before.
+        // The previous attempt may not have released the port yet.
         assert!(matches!(kind, Kind::Cancelled | Kind::InvalidArgument), "{kind:?}");
     }
-    // What was used to join is not used to found, unless that is asked for.
-    let found = config(&dir, &address);
-    start_soon(NodeConfig { bootstrap: true, ..found }).close().unwrap();
+    // A directory that was used for a join bootstraps only if `bootstrap` is set.
+    let base = config(&dir, &address);
+    start_with_retry(NodeConfig { bootstrap: true, ..base }).close().unwrap();
 }
 
-fn given_up_while_starting(dir: &Path) {
-    let (dir, address) = (dir.join("impatient"), unused_address());
-    start_soon(config(&dir, &address)).close().unwrap();
+fn cancel_during_startup(dir: &Path) {
+    let (dir, address) = (dir.join("starting"), unused_address());
+    start_with_retry(config(&dir, &address)).close().unwrap();
     let (threads_before, files_before) = (threads(), files());
     for milliseconds in 0..40 {
         let start = Node::start(config(&dir, &address));
@@ -110,11 +101,11 @@ fn given_up_while_starting(dir: &Path) {
             Ok(node) => node.close().unwrap(),
             Err(error) => assert_eq!(error.kind(), Kind::Cancelled, "{error}"),
         }
-        eventually("everything is let go of", || {
+        eventually("threads and files are released", || {
             threads() <= threads_before && files() <= files_before
         });
     }
-    let node = start_soon(config(&dir, &address));
+    let node = start_with_retry(config(&dir, &address));
     let client = node.client().unwrap();
     put(&client, "key", "value").unwrap();
     node.close().unwrap();
@@ -123,8 +114,8 @@ fn given_up_while_starting(dir: &Path) {
     eventually("all files are closed", || files() <= files_before);
 }
 
-/// Starts a node where another was given up, which lets go of its directory and port within a moment.
-fn start_soon(config: NodeConfig) -> Node {
+/// Starts a node, retrying until a cancelled one has released the directory and port.
+fn start_with_retry(config: NodeConfig) -> Node {
     let mut node = None;
     eventually("the directory and the port are free", || {
         match Node::start(config.clone()).wait() {

@@ -1,28 +1,24 @@
 //! Locks are released after cancellation and closing, and work with any limit on values.
 
-use std::time::Duration;
-
 use kvcore::api::{Client, ClientOptions, Expiry, Kind, LockOptions};
 
-use crate::cluster::{Cluster, TIMEOUT, eventually, get, metric};
-use crate::secure::long;
-use crate::watches::thin;
-
-const HOUR: Duration = Duration::from_secs(3600);
+use crate::cluster::{
+    Cluster, HOUR, TIMEOUT, assert_fails, count, eventually, get, long_timeout, metric, thin_client,
+};
 
 fn wait_until_empty(client: &Client) {
-    eventually("no key is left", || client.count("".into(), long()).wait().unwrap() == 0);
+    eventually("no key is left", || count(client, "") == 0);
 }
 
 #[test]
 fn a_cancelled_release_or_revoke_completes() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     for _ in 0..20 {
         let lock = client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
-        let lease = client.lease(HOUR, long()).wait().unwrap();
+        let lease = client.lease(HOUR, long_timeout()).wait().unwrap();
         client
-            .put_with("k".into(), "".into(), Expiry::Lease(lease.id()), None, long())
+            .put_with("k".into(), "".into(), Expiry::Lease(lease.id()), None, long_timeout())
             .wait()
             .unwrap();
         lock.release().cancel();
@@ -35,7 +31,7 @@ fn a_cancelled_release_or_revoke_completes() {
 #[test]
 fn closing_a_client_does_not_leave_its_lock_with_its_own_waiter() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
     let _waiter = client.lock("name".into(), HOUR, None);
     eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
@@ -48,7 +44,7 @@ fn closing_a_client_does_not_leave_its_lock_with_its_own_waiter() {
 #[test]
 fn closing_a_client_in_an_asynchronous_task_finishes_a_release() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     drop(client.lock("name".into(), HOUR, None).wait().unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async { client.close() });
@@ -73,6 +69,6 @@ fn an_election_refuses_a_label() {
     let mut options = LockOptions::default();
     options.label = Some("label".into());
     let campaign = cluster.client(0).campaign_with("name".into(), "".into(), HOUR, None, options);
-    assert_eq!(campaign.wait().unwrap_err().kind(), Kind::InvalidArgument);
+    assert_fails(campaign.wait(), Kind::InvalidArgument);
     cluster.close();
 }

@@ -2,8 +2,7 @@
 
 use kvcore::api::PartitionId;
 
-use crate::cluster::{Cluster, eventually, metric};
-use crate::secure::long;
+use crate::cluster::{Cluster, eventually, long_timeout, metric};
 
 #[test]
 fn a_leader_change_is_counted_and_hides_no_lag() {
@@ -19,12 +18,12 @@ fn a_leader_change_is_counted_and_hides_no_lag() {
     };
     cluster.stop(absent);
     let (client, changes) = (cluster.client(leader), sum(&cluster, "leader_changes_total"));
-    // The new leader has never heard from the absent node.
+    // The new leader has had no response from the stopped node.
     eventually("a transfer", || {
-        client.transfer(PartitionId(0), cluster.node(successor).id(), long()).wait().is_ok()
+        client.transfer(PartitionId(0), cluster.node(successor).id(), long_timeout()).wait().is_ok()
     });
     for _ in 0..100 {
-        client.put("key".into(), "value".into(), long()).wait().unwrap();
+        client.put("key".into(), "value".into(), long_timeout()).wait().unwrap();
     }
     eventually("the lag shows", || sum(&cluster, "replica_lag_entries") >= 100);
     eventually("the change shows", || sum(&cluster, "leader_changes_total") > changes);

@@ -1,17 +1,15 @@
 //! Tests of three in-process nodes: basic operations, load, and stopping a node under load.
 
-// All of this is test code: whatever goes wrong here is a failed test.
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Client, ClientOptions};
 use kvcore::types::Kind;
 
-use crate::cluster::{Cluster, End, delete, eventually, get, put};
+use crate::cluster::{Cluster, StopOnDrop, assert_fails, delete, eventually, get, put, timeout_ms};
 
-fn verbs(durable: bool) {
+fn check_basic_operations(durable: bool) {
     let cluster = Cluster::start(3, 8, durable);
     for writer in 0..3 {
         for number in 0..16 {
@@ -30,17 +28,17 @@ fn verbs(durable: bool) {
 }
 
 #[test]
-fn the_verbs_work_at_every_node_in_memory() {
-    verbs(false);
+fn basic_operations_work_at_every_node_in_memory() {
+    check_basic_operations(false);
 }
 
 #[test]
-fn the_verbs_work_at_every_node_on_disk() {
-    verbs(true);
+fn basic_operations_work_at_every_node_on_disk() {
+    check_basic_operations(true);
 }
 
 #[test]
-fn what_one_node_acknowledged_every_other_reads() {
+fn acknowledged_writes_are_visible_at_other_nodes() {
     let cluster = Cluster::start(3, 8, false);
     std::thread::scope(|scope| {
         for thread in 0..12 {
@@ -58,16 +56,15 @@ fn what_one_node_acknowledged_every_other_reads() {
 }
 
 #[test]
-fn a_hundred_clients_at_once() {
+fn a_hundred_concurrent_clients() {
     let cluster = Cluster::start(3, 8, true);
-    let endpoints = cluster.endpoints();
     let clients: Vec<Client> = (0..100)
         .map(|number| match number % 4 {
-            3 => Client::connect(&endpoints, ClientOptions::default()).wait().unwrap(),
+            3 => cluster.connect(),
             node => cluster.client(node),
         })
         .collect();
-    let began = Instant::now();
+    let started = Instant::now();
     for round in 0..20 {
         let value = Bytes::from(round.to_string());
         let key = |number: usize| Bytes::from(format!("client {number}"));
@@ -88,34 +85,34 @@ fn a_hundred_clients_at_once() {
             assert_eq!(get.wait().unwrap().unwrap().value, value);
         }
     }
-    println!("4,000 operations of 100 clients: {:?}", began.elapsed());
+    println!("4,000 operations of 100 clients: {:?}", started.elapsed());
     drop(clients);
     cluster.close();
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn nobody_notices_a_node_that_is_closed() {
+fn closing_a_node_under_load_fails_no_write() {
     let mut cluster = Cluster::start(3, 8, true);
     let done = AtomicBool::new(false);
-    let endpoints = cluster.endpoints();
-    let thin = || Client::connect(&endpoints, ClientOptions::default()).wait().unwrap();
-    let clients: Vec<Client> =
-        (0..9).map(|n| if n % 3 == 2 { thin() } else { cluster.client(n % 3) }).collect();
+    let clients: Vec<Client> = (0..9)
+        .map(|n| if n % 3 == 2 { cluster.connect() } else { cluster.client(n % 3) })
+        .collect();
     let rounds: Vec<AtomicU64> = clients.iter().map(|_| AtomicU64::new(0)).collect();
-    // Each client gets some rounds further.
-    let go_on = |what: &str| {
-        let now = || rounds.iter().map(|made| made.load(Ordering::Relaxed)).collect::<Vec<_>>();
+    // Waits until each client has completed five more rounds.
+    let wait_for_progress = |what: &str| {
+        let now =
+            || rounds.iter().map(|completed| completed.load(Ordering::Relaxed)).collect::<Vec<_>>();
         let before = now();
         eventually(what, || now().iter().zip(&before).all(|(now, before)| *now >= before + 5));
     };
     let acknowledged = std::thread::scope(|scope| {
-        let end = End(&done);
+        let stop_guard = StopOnDrop(&done);
         let writers: Vec<_> = clients
             .iter()
             .enumerate()
             .map(|(number, client)| {
-                let (done, made) = (&done, &rounds[number]);
+                let (done, completed) = (&done, &rounds[number]);
                 scope.spawn(move || {
                     let mut last = 0_u64;
                     while !done.load(Ordering::Relaxed) {
@@ -124,16 +121,16 @@ fn nobody_notices_a_node_that_is_closed() {
                             put(client, &format!("{number} {key}"), &value).unwrap();
                         }
                         last += 1;
-                        made.store(last, Ordering::Relaxed);
+                        completed.store(last, Ordering::Relaxed);
                     }
                     last
                 })
             })
             .collect();
-        go_on("the load begins");
+        wait_for_progress("the load begins");
         cluster.stop(2);
-        go_on("the load goes on without the node");
-        drop(end);
+        wait_for_progress("the load continues without the node");
+        drop(stop_guard);
         writers.into_iter().map(|writer| writer.join().unwrap()).collect::<Vec<u64>>()
     });
     for (number, last) in acknowledged.into_iter().enumerate() {
@@ -143,16 +140,16 @@ fn nobody_notices_a_node_that_is_closed() {
             assert_eq!(found, Some(last.to_string()));
         }
     }
-    // It comes back and has everything.
+    // The node catches up after a restart.
     cluster.restart(2);
-    cluster.settle();
+    cluster.wait_stable();
     assert!(get(&cluster.client(2), "0 0").unwrap().is_some());
     drop(clients);
     cluster.close();
 }
 
 #[test]
-fn closed_handles_say_so() {
+fn closed_handles_return_closed() {
     let cluster = Cluster::start(1, 4, false);
     let node = cluster.node(0).clone();
     let (first, second) = (cluster.client(0), cluster.client(0));
@@ -160,19 +157,17 @@ fn closed_handles_say_so() {
     put(&thin, "key", "value").unwrap();
     first.close();
     first.close();
-    assert_eq!(put(&first, "key", "other").unwrap_err().kind(), Kind::Closed);
+    assert_fails(put(&first, "key", "other"), Kind::Closed);
     assert_eq!(get(&second, "key").unwrap(), Some("value".into()));
     node.close().unwrap();
     node.close().unwrap();
-    assert_eq!(get(&second, "key").unwrap_err().kind(), Kind::Closed);
+    assert_fails(get(&second, "key"), Kind::Closed);
     assert_eq!(node.client().err().unwrap().kind(), Kind::Closed);
-    assert_eq!(node.status().wait().unwrap_err().kind(), Kind::Closed);
-    // A thin client finds nobody any more, within its timeout.
-    let options =
-        CallOptions { timeout: Some(Duration::from_millis(300)), ..CallOptions::default() };
-    let error = thin.get(Bytes::from_static(b"key"), options).wait().unwrap_err();
+    assert_fails(node.status().wait(), Kind::Closed);
+    // A thin client reaches no node within its timeout.
+    let error = thin.get(Bytes::from_static(b"key"), timeout_ms(300)).wait().unwrap_err();
     assert_eq!(error.kind(), Kind::Unavailable);
     thin.close();
-    assert_eq!(get(&thin, "key").unwrap_err().kind(), Kind::Closed);
+    assert_fails(get(&thin, "key"), Kind::Closed);
     cluster.close();
 }

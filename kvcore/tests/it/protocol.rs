@@ -7,16 +7,16 @@ use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-/// The files that others build against.
+/// The public schema files.
 const PUBLIC: [&str; 4] = [
     "distkv/v1/kv.proto",
     "distkv/v1/cluster.proto",
     "distkv/v1/coordination.proto",
     "distkv/v1/queues.proto",
 ];
-const PROMISED: &str = include_str!("../../proto/promised.txt");
+const BASELINE: &str = include_str!("../../proto/promised.txt");
 
-/// All that matters on the wire and in code that is made from it, a line for each thing.
+/// One line per schema element that affects the wire format or generated code.
 fn lines(files: FileDescriptorSet) -> BTreeSet<String> {
     let pool = DescriptorPool::from_file_descriptor_set(files).unwrap();
     let mut lines = BTreeSet::new();
@@ -35,7 +35,7 @@ fn lines(files: FileDescriptorSet) -> BTreeSet<String> {
             }
         }
         file.messages().for_each(|message| add_message(&mut lines, &message));
-        file.enums().for_each(|of| add_enum(&mut lines, &of));
+        file.enums().for_each(|descriptor| add_enum(&mut lines, &descriptor));
     }
     lines
 }
@@ -45,7 +45,7 @@ fn add_message(lines: &mut BTreeSet<String>, message: &MessageDescriptor) {
     for field in message.fields() {
         let kind = match field.kind() {
             Kind::Message(message) => message.full_name().to_owned(),
-            Kind::Enum(of) => of.full_name().to_owned(),
+            Kind::Enum(descriptor) => descriptor.full_name().to_owned(),
             kind => format!("{kind:?}").to_lowercase(),
         };
         let (name, number) = (field.full_name(), field.number());
@@ -55,7 +55,7 @@ fn add_message(lines: &mut BTreeSet<String>, message: &MessageDescriptor) {
     message.child_enums().for_each(|child| add_enum(lines, &child));
 }
 
-/// How often the field is there, and whether that can be seen: without presence, unset is the same as the default.
+/// The field's cardinality and presence. Without presence, unset equals the default.
 fn label(field: &FieldDescriptor) -> String {
     match field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) {
         Some(oneof) => format!("oneof {} ", oneof.name()),
@@ -66,9 +66,9 @@ fn label(field: &FieldDescriptor) -> String {
     }
 }
 
-fn add_enum(lines: &mut BTreeSet<String>, of: &EnumDescriptor) {
-    lines.insert(format!("enum {}", of.full_name()));
-    for value in of.values() {
+fn add_enum(lines: &mut BTreeSet<String>, descriptor: &EnumDescriptor) {
+    lines.insert(format!("enum {}", descriptor.full_name()));
+    for value in descriptor.values() {
         lines.insert(format!("{} = {}", value.full_name(), value.number()));
     }
 }
@@ -77,25 +77,25 @@ fn files() -> FileDescriptorSet {
     FileDescriptorSet::decode(DESCRIPTORS).unwrap()
 }
 
-fn promised() -> BTreeSet<String> {
-    PROMISED.lines().map(str::to_owned).collect()
+fn baseline() -> BTreeSet<String> {
+    BASELINE.lines().map(str::to_owned).collect()
 }
 
 #[test]
-fn the_protocol_only_grows() {
-    let (now, promised) = (lines(files()), promised());
-    let broken: Vec<_> = promised.difference(&now).collect();
-    assert!(broken.is_empty(), "programs rely on these, which have changed or gone: {broken:#?}");
-    let new: Vec<_> = now.difference(&promised).map(String::as_str).collect();
+fn the_schema_is_backward_compatible() {
+    let (current, baseline) = (lines(files()), baseline());
+    let broken: Vec<_> = baseline.difference(&current).collect();
+    assert!(broken.is_empty(), "changed or removed from the public schema: {broken:#?}");
+    let new: Vec<_> = current.difference(&baseline).map(String::as_str).collect();
     assert!(new.is_empty(), "new, to be added to proto/promised.txt:\n{}", new.join("\n"));
 }
 
-/// What of the promise is broken if that file is changed so.
+/// The baseline lines that a change to `kv.proto` breaks.
 fn broken_by(change: impl FnOnce(&mut FileDescriptorProto)) -> Vec<String> {
     let mut files = files();
     change(files.file.iter_mut().find(|file| file.name() == PUBLIC[0]).unwrap());
-    let now = lines(files);
-    promised().into_iter().filter(|line| !now.contains(line)).collect()
+    let current = lines(files);
+    baseline().into_iter().filter(|line| !current.contains(line)).collect()
 }
 
 fn message<'a>(file: &'a mut FileDescriptorProto, name: &str) -> &'a mut DescriptorProto {
@@ -103,7 +103,7 @@ fn message<'a>(file: &'a mut FileDescriptorProto, name: &str) -> &'a mut Descrip
 }
 
 #[test]
-fn what_breaks_programs_is_noticed() {
+fn breaking_changes_are_detected() {
     let presence = broken_by(|file| {
         let put = message(file, "PutRequest");
         put.oneof_decl.clear();
@@ -134,14 +134,14 @@ fn what_breaks_programs_is_noticed() {
 }
 
 #[test]
-fn what_is_nested_is_promised_as_well() {
+fn nested_messages_are_covered() {
     let mut files = files();
     let file = files.file.iter_mut().find(|file| file.name() == PUBLIC[0]).unwrap();
     let mut inner = message(file, "Attempt").clone();
     inner.name = Some("Inner".to_owned());
     message(file, "GetRequest").nested_type.push(inner);
-    let now = lines(files);
-    let new: Vec<_> = now.difference(&promised()).cloned().collect();
+    let current = lines(files);
+    let new: Vec<_> = current.difference(&baseline()).cloned().collect();
     assert!(new.contains(&"message distkv.v1.GetRequest.Inner".to_owned()), "{new:?}");
     assert!(new.contains(&"distkv.v1.GetRequest.Inner.sequence = 2 uint64".to_owned()), "{new:?}");
 }

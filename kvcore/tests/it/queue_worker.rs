@@ -1,14 +1,15 @@
-//! The worker's policy, with the test as its handlers.
+//! Tests of the queue worker. The tests act as its job handlers.
 
 use std::time::Duration;
 
 use kvcore::api::JobOutcome::{Done, Failed};
 use kvcore::api::{Bytes, Client, Job, Kind, Op, Permission, Worker, WorkerOptions, limits};
 
-use crate::cluster::{Cluster, TIMEOUT, eventually};
-use crate::queues::{HOUR, MAIL, NOW, claim, counts, enqueue};
-use crate::secure::{Secure, block_on, long};
-use crate::watches::thin;
+use crate::cluster::{
+    Cluster, HOUR, TIMEOUT, assert_fails, block_on, eventually, long_timeout, thin_client,
+};
+use crate::queues::{MAIL, NOW, claim, counts, enqueue};
+use crate::tls_cluster::TlsCluster;
 
 fn start(client: &Client, queues: &[Bytes], change: fn(&mut WorkerOptions)) -> Worker {
     let mut options = WorkerOptions::default();
@@ -26,13 +27,13 @@ fn next(worker: &Worker) -> Job {
 }
 
 fn fill(client: &Client, queue: Bytes, jobs: usize) -> Vec<String> {
-    wait(&client.enqueue_many(queue, vec!["v".into(); jobs], NOW, long()))
+    wait(&client.enqueue_many(queue, vec!["v".into(); jobs], NOW, long_timeout()))
 }
 
 #[test]
-fn it_claims_only_for_free_slots_and_a_stop_uses_no_attempt() {
+fn a_worker_claims_only_for_free_slots_and_stopping_uses_no_attempt() {
     let cluster = Cluster::start(1, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let ids = fill(&client, MAIL, 6);
     let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (5, 1));
     let jobs = [(); 4].map(|()| next(&worker));
@@ -42,7 +43,7 @@ fn it_claims_only_for_free_slots_and_a_stop_uses_no_attempt() {
     assert!(wait(&worker.next()).is_none());
 
     // A lost claim does not keep the rest of a batch from being acknowledged.
-    assert!(wait(&client.delete_job(MAIL, jobs[0].id(), long())));
+    assert!(wait(&client.delete_job(MAIL, jobs[0].id(), long_timeout())));
     jobs[..3].iter().for_each(|job| worker.finish(job, Done));
     eventually("only the running job is claimed", || counts(&client) == [2, 0, 1, 0]);
     worker.stop_now();
@@ -55,7 +56,7 @@ fn it_claims_only_for_free_slots_and_a_stop_uses_no_attempt() {
 #[test]
 fn a_handler_that_exceeds_its_time_limit_fails_and_keeps_its_slot() {
     let cluster = Cluster::start(1, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     fill(&client, MAIL, 2);
     let worker = start(&client, &[MAIL], |it| {
         (it.time_limit, it.max_attempts) = (Duration::from_millis(200), 1)
@@ -65,14 +66,14 @@ fn a_handler_that_exceeds_its_time_limit_fails_and_keeps_its_slot() {
     eventually("it is dead", || counts(&client) == [1, 0, 0, 1]);
     worker.finish(&job, Done);
     assert_ne!(next(&worker).id(), job.id());
-    assert!(wait(&client.dead_jobs(MAIL, 1, long()))[0].error.contains("time limit"));
+    assert!(wait(&client.dead_jobs(MAIL, 1, long_timeout()))[0].error.contains("time limit"));
     cluster.close();
 }
 
 #[test]
 fn busy_queues_take_turns_and_an_idle_one_holds_no_slot() {
     let cluster = Cluster::start(1, 4, false);
-    let (client, queues) = (thin(&cluster), [MAIL, "sms".into(), "idle".into()]);
+    let (client, queues) = (thin_client(&cluster), [MAIL, "sms".into(), "idle".into()]);
     queues[..2].iter().for_each(|queue| drop(fill(&client, queue.clone(), 5)));
     let worker = start(&client, &queues, |_| {});
     let run = || {
@@ -90,7 +91,7 @@ fn busy_queues_take_turns_and_an_idle_one_holds_no_slot() {
 #[test]
 fn outcomes_are_stored_after_an_outage() {
     let mut cluster = Cluster::start(1, 1, true);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     fill(&client, MAIL, 3);
     let with_default_timeout = wait(&Client::connect(&cluster.endpoints(), Default::default()));
     let worker =
@@ -118,9 +119,9 @@ fn outcomes_are_stored_after_an_outage() {
 #[test]
 fn a_batch_of_values_may_exceed_a_message() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let values = [1, 2, 3].map(|byte| Bytes::from(vec![byte; limits::VALUE_BYTES]));
-    values.iter().for_each(|it| drop(wait(&client.enqueue(MAIL, it.clone(), NOW, long()))));
+    values.iter().for_each(|it| drop(wait(&client.enqueue(MAIL, it.clone(), NOW, long_timeout()))));
     let worker = start(&client, &[MAIL], |it| it.concurrency = 3);
     assert!([(); 3].map(|()| next(&worker)).iter().map(Job::value).eq(&values));
     cluster.close();
@@ -129,33 +130,36 @@ fn a_batch_of_values_may_exceed_a_message() {
 #[test]
 fn more_than_a_page_of_dead_jobs_is_requeued() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     fill(&client, MAIL, 1100);
     let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (300, 1));
     (0..1100).for_each(|_| worker.finish(&next(&worker), Failed("refused".into())));
     worker.stop();
     wait(&worker.stopped());
-    assert_eq!(wait(&client.requeue_dead_jobs(MAIL, long())), 1100);
-    assert_eq!((counts(&client), wait(&client.count("".into(), long()))), ([1100, 0, 0, 0], 2200));
+    assert_eq!(wait(&client.requeue_dead_jobs(MAIL, long_timeout())), 1100);
+    assert_eq!(
+        (counts(&client), wait(&client.count("".into(), long_timeout()))),
+        ([1100, 0, 0, 0], 2200)
+    );
     cluster.close();
 }
 
 #[test]
-fn a_missing_permission_stops_it() {
-    let secure = Secure::start(1);
+fn a_missing_permission_stops_the_worker() {
+    let secure = TlsCluster::start(1);
     let client = block_on(async {
         secure.user("worker", Permission::ReadWrite, "_queues/mail/").await;
         secure.client(&secure.nodes[0].address(), "worker").await.unwrap()
     });
     let worker = start(&client, &[MAIL, "other".into()], |_| {});
     assert!(wait(&worker.next()).is_none());
-    assert_eq!(worker.stopped().wait().unwrap_err().kind(), Kind::PermissionDenied);
+    assert_fails(worker.stopped().wait(), Kind::PermissionDenied);
 }
 
 #[test]
 fn closing_its_client_stores_outcomes_and_releases_the_rest() {
     let cluster = Cluster::start(1, 1, false);
-    let (client, other) = (thin(&cluster), thin(&cluster));
+    let (client, other) = (thin_client(&cluster), thin_client(&cluster));
     fill(&client, MAIL, 2);
     let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (2, 1));
     let [done, _running] = [(); 2].map(|()| next(&worker));

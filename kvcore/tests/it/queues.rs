@@ -9,18 +9,19 @@ use kvcore::api::{
 use kvcore::types::Token;
 use tempfile::tempdir;
 
-use crate::backups::{contents, online, patient, start};
-use crate::cluster::{Cluster, TIMEOUT, delete, eventually, get, metric, put};
-use crate::secure::{Secure, block_on, long};
+use crate::backups::{backup_options, contents, restore_options, start};
+use crate::cluster::{
+    Cluster, HOUR, TIMEOUT, assert_fails, block_on, delete, eventually, get, long_timeout, metric,
+    put, thin_client,
+};
 use crate::splits::split;
-use crate::watches::thin;
+use crate::tls_cluster::TlsCluster;
 
 pub const MAIL: Bytes = Bytes::from_static(b"mail");
 pub const NOW: Duration = Duration::ZERO;
-pub const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn enqueue(client: &Client, delay: Duration) -> String {
-    client.enqueue(MAIL, "v".into(), delay, long()).wait().unwrap()
+    client.enqueue(MAIL, "v".into(), delay, long_timeout()).wait().unwrap()
 }
 
 fn options(wait: Duration) -> ClaimOptions {
@@ -35,14 +36,14 @@ pub fn claim(client: &Client, wait: Duration) -> Option<Job> {
 
 /// The ready, delayed, claimed and dead jobs.
 pub fn counts(client: &Client) -> [u64; 4] {
-    let stats = client.queue_stats(MAIL, long()).wait().unwrap();
+    let stats = client.queue_stats(MAIL, long_timeout()).wait().unwrap();
     [stats.ready, stats.delayed, stats.claimed, stats.dead]
 }
 
 #[test]
-fn a_queue_follows_a_model() {
+fn a_queue_matches_a_model() {
     let cluster = Cluster::start(1, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let (mut ready, mut dead) = (VecDeque::new(), VecDeque::new());
     for step in 0..400u32 {
         let random = Token::of(&step.to_le_bytes()).0 as usize;
@@ -50,13 +51,18 @@ fn a_queue_follows_a_model() {
             0..3 => ready.push_back((enqueue(&client, NOW), 1)),
             3 => {
                 if let Some((id, _)) = ready.remove(random / 10 % 4) {
-                    assert!(!client.requeue_job(MAIL, id.clone(), long()).wait().unwrap());
-                    assert!(client.delete_job(MAIL, id, long()).wait().unwrap());
+                    assert!(!client.requeue_job(MAIL, id.clone(), long_timeout()).wait().unwrap());
+                    assert!(client.delete_job(MAIL, id, long_timeout()).wait().unwrap());
                 }
             }
             4 => {
                 if let Some(id) = dead.remove(random / 10 % 4) {
-                    assert!(client.requeue_job(MAIL, String::clone(&id), long()).wait().unwrap());
+                    assert!(
+                        client
+                            .requeue_job(MAIL, String::clone(&id), long_timeout())
+                            .wait()
+                            .unwrap()
+                    );
                     ready.push_back((id, 1));
                 }
             }
@@ -66,7 +72,7 @@ fn a_queue_follows_a_model() {
                 let Some(job) = job else { continue };
                 if action == 5 { job.ack() } else { job.retry(NOW) }.wait().unwrap();
                 match (action, job.attempts()) {
-                    (5, _) => assert_eq!(job.ack().wait().unwrap_err().kind(), Kind::Conflict),
+                    (5, _) => assert_fails(job.ack().wait(), Kind::Conflict),
                     (_, 1) => ready.push_back((job.id(), 2)),
                     _ => dead.push_back(job.id()),
                 }
@@ -74,12 +80,12 @@ fn a_queue_follows_a_model() {
         }
         assert_eq!(counts(&client), [ready.len() as u64, 0, 0, dead.len() as u64]);
     }
-    let listed = client.dead_jobs(MAIL, 1000, long()).wait().unwrap();
+    let listed = client.dead_jobs(MAIL, 1000, long_timeout()).wait().unwrap();
     assert_eq!(VecDeque::from_iter(listed.into_iter().map(|job| job.id)), dead);
     assert_eq!(metric(cluster.node(0), "queue_jobs_dead"), dead.len() as u64);
-    client.delete_prefix("_queues/mail/".into(), false, long()).wait().unwrap();
+    client.delete_prefix("_queues/mail/".into(), false, long_timeout()).wait().unwrap();
     assert_eq!(
-        (counts(&client), client.dead_jobs(MAIL, 9, long()).wait().unwrap()),
+        (counts(&client), client.dead_jobs(MAIL, 9, long_timeout()).wait().unwrap()),
         ([0; 4], vec![])
     );
     cluster.close();
@@ -88,11 +94,12 @@ fn a_queue_follows_a_model() {
 #[test]
 fn a_consumer_that_lost_its_claim_writes_nothing() {
     let cluster = Cluster::start(3, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let id = enqueue(&client, Duration::from_millis(50));
-    let mut hangs = options(TIMEOUT);
-    (hangs.ttl, hangs.manual_renewal, hangs.max_attempts) = (Duration::from_secs(1), true, 100);
-    let first = client.claim(MAIL, hangs).wait().unwrap().unwrap();
+    let mut unrenewed = options(TIMEOUT);
+    (unrenewed.ttl, unrenewed.manual_renewal, unrenewed.max_attempts) =
+        (Duration::from_secs(1), true, 100);
+    let first = client.claim(MAIL, unrenewed).wait().unwrap().unwrap();
     let second = claim(&client, TIMEOUT).unwrap();
     assert_eq!((second.id(), second.attempts(), first.is_lost()), (id, first.attempts() + 1, true));
     let finish = |job: &Job| {
@@ -100,7 +107,7 @@ fn a_consumer_that_lost_its_claim_writes_nothing() {
             tx.increment("done".into(), 1, Default::default()).wait()?;
             tx.ack(job).and_then(|()| tx.enqueue("next".into(), "".into(), NOW))
         };
-        client.transact(work, long())
+        client.transact(work, long_timeout())
     };
     assert!(finish(&first).unwrap_err().message().contains("no longer claimed"));
     let id = finish(&second).unwrap();
@@ -115,7 +122,7 @@ fn a_consumer_that_lost_its_claim_writes_nothing() {
 #[test]
 fn a_dropped_job_is_retried_and_one_without_its_value_is_skipped() {
     let cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let [broken, id] = [(); 2].map(|()| enqueue(&client, NOW));
     assert!(delete(&client, &format!("_queues/mail/job/{broken}")).unwrap());
     assert_eq!([NOW, TIMEOUT].map(|wait| claim(&client, wait).unwrap().id()), [id.clone(), id]);
@@ -124,11 +131,11 @@ fn a_dropped_job_is_retried_and_one_without_its_value_is_skipped() {
 }
 
 #[test]
-fn earlier_keys_under_the_prefix_of_queues_stay_ordinary() {
+fn existing_keys_under_the_queue_prefix_are_not_jobs() {
     let cluster = Cluster::start(1, 4, false);
-    let (client, key) = (thin(&cluster), format!("_queues/mail/state/{:032}", 1));
+    let (client, key) = (thin_client(&cluster), format!("_queues/mail/state/{:032}", 1));
     put(&client, &key, "1").unwrap();
-    let error = client.enqueue(MAIL, "v".into(), NOW, long()).wait().unwrap_err();
+    let error = client.enqueue(MAIL, "v".into(), NOW, long_timeout()).wait().unwrap_err();
     assert!(error.message().contains("has keys already"), "{error}");
     assert_eq!((counts(&client), contents(&client).len()), ([0; 4], 1));
     delete(&client, &key).unwrap();
@@ -139,25 +146,19 @@ fn earlier_keys_under_the_prefix_of_queues_stay_ordinary() {
 
 #[test]
 fn a_grant_on_the_queue_is_enough() {
-    let secure = Secure::start(1);
+    let secure = TlsCluster::start(1);
     let client = block_on(async {
         secure.user("worker", Permission::ReadWrite, "_queues/mail/").await;
         secure.client(&secure.nodes[0].address(), "worker").await.unwrap()
     });
     for client in [&secure.admin(), &client] {
-        client.colocate("user/".into(), 1, long()).wait().unwrap();
+        client.colocate("user/".into(), 1, long_timeout()).wait().unwrap();
     }
     enqueue(&client, NOW);
     claim(&client, NOW).unwrap().ack().wait().unwrap();
     assert_eq!(counts(&client), [0; 4]);
-    assert_eq!(
-        client.claim("mail2".into(), options(NOW)).wait().unwrap_err().kind(),
-        Kind::PermissionDenied
-    );
-    assert_eq!(
-        client.colocate("a/".into(), 1, long()).wait().unwrap_err().kind(),
-        Kind::PermissionDenied
-    );
+    assert_fails(client.claim("mail2".into(), options(NOW)).wait(), Kind::PermissionDenied);
+    assert_fails(client.colocate("a/".into(), 1, long_timeout()).wait(), Kind::PermissionDenied);
 }
 
 #[test]
@@ -171,17 +172,17 @@ fn jobs_survive_splits_a_restart_and_restores() {
     let (first, _held) = (claim(&client, NOW).unwrap(), claim(&client, NOW));
     split(&client, &[0, 1, 2]);
     first.ack().wait().unwrap();
-    client.backup(path("backup"), patient()).wait().unwrap();
+    client.backup(path("backup"), backup_options()).wait().unwrap();
     client.close();
     node.close().unwrap();
     api::restore(path("backup"), path("restored"), RestoreOptions::default()).wait().unwrap();
     let running = start(None, None).unwrap();
-    running.client().unwrap().restore(path("backup"), online()).wait().unwrap();
+    running.client().unwrap().restore(path("backup"), restore_options()).wait().unwrap();
     let stored = ["source", "restored"].map(|name| start(Some(path(name)), None).unwrap());
     for node in stored.into_iter().chain([running]) {
         let client = node.client().unwrap();
         assert_eq!(counts(&client), [8, 1, 1, 0]);
-        let age = client.queue_stats(MAIL, long()).wait().unwrap().oldest_age;
+        let age = client.queue_stats(MAIL, long_timeout()).wait().unwrap().oldest_age;
         assert!(age < HOUR, "{age:?}");
         let jobs = Vec::from_iter(std::iter::from_fn(|| claim(&client, NOW)));
         assert_eq!(Vec::from_iter(jobs.iter().map(Job::id)), ids[2..]);
@@ -192,14 +193,16 @@ fn jobs_survive_splits_a_restart_and_restores() {
 #[test]
 fn one_producers_jobs_keep_their_order_across_partitions() {
     let cluster = Cluster::start(3, 4, true);
-    let (client, mut ids) = (thin(&cluster), Vec::new());
+    let (client, mut ids) = (thin_client(&cluster), Vec::new());
     for order in 0..30 {
         let outbox = |tx: &Transaction| {
             tx.put(format!("Order/{order}").into(), "".into())?;
             tx.enqueue(MAIL, "".into(), NOW)
         };
-        ids.push(client.transact(outbox, long()).unwrap());
-        ids.extend(client.enqueue_many(MAIL, vec!["".into(); 2], NOW, long()).wait().unwrap());
+        ids.push(client.transact(outbox, long_timeout()).unwrap());
+        ids.extend(
+            client.enqueue_many(MAIL, vec!["".into(); 2], NOW, long_timeout()).wait().unwrap(),
+        );
     }
     let jobs = Vec::from_iter(std::iter::from_fn(|| claim(&client, NOW)));
     assert_eq!(Vec::from_iter(jobs.iter().map(Job::id)), ids);
@@ -209,14 +212,14 @@ fn one_producers_jobs_keep_their_order_across_partitions() {
 #[test]
 fn a_deduplication_key_outlasts_its_job_until_the_window_ends() {
     let cluster = Cluster::start(1, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let once = |key: &'static str, window| {
-        client.enqueue_once(MAIL, "".into(), key.into(), window, NOW, long())
+        client.enqueue_once(MAIL, "".into(), key.into(), window, NOW, long_timeout())
     };
     let ids = [(); 8].map(|()| once("long", HOUR)).map(|op| op.wait().unwrap());
     claim(&client, NOW).unwrap().ack().wait().unwrap();
     assert_eq!(ids.to_vec(), vec![once("long", HOUR).wait().unwrap(); 8]);
-    assert_eq!(client.queues(long()).wait().unwrap(), []);
+    assert_eq!(client.queues(long_timeout()).wait().unwrap(), []);
     let first = once("short", Duration::from_millis(50)).wait().unwrap();
     eventually("the window ends", || once("short", HOUR).wait().unwrap() != first);
     assert_eq!(counts(&client), [2, 0, 0, 0]);
@@ -226,19 +229,22 @@ fn a_deduplication_key_outlasts_its_job_until_the_window_ends() {
 #[test]
 fn all_queues_are_listed_and_a_limited_number_have_metrics() {
     let cluster = Cluster::start(1, 4, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let mut names = Vec::from_iter((0..150).map(|nth| Bytes::from(format!("q{nth}"))));
     for name in &names {
-        client.enqueue(name.clone(), "".into(), NOW, long()).wait().unwrap();
+        client.enqueue(name.clone(), "".into(), NOW, long_timeout()).wait().unwrap();
     }
     names.push(Bytes::from_static(b"q1\n\xff"));
-    client.enqueue_many(names[150].clone(), vec!["".into(); 600], NOW, long()).wait().unwrap();
+    client
+        .enqueue_many(names[150].clone(), vec!["".into(); 600], NOW, long_timeout())
+        .wait()
+        .unwrap();
     let mut once = options(NOW);
     once.max_attempts = 1;
     client.claim(names[150].clone(), once).wait().unwrap().unwrap().retry(NOW).wait().unwrap();
     names.sort();
     assert_eq!(
-        Vec::from_iter(client.queues(long()).wait().unwrap().into_iter().map(|it| it.name)),
+        Vec::from_iter(client.queues(long_timeout()).wait().unwrap().into_iter().map(|it| it.name)),
         names
     );
     let series =
@@ -261,9 +267,10 @@ fn one_queue_is_restored_with_its_order_delays_and_errors() {
         claim(&source, NOW).unwrap().fail(error.into()).wait().unwrap();
     }
     enqueue(&source, HOUR);
-    let ids = source.enqueue_many(MAIL, vec!["v".into(); 1000], NOW, long()).wait().unwrap();
-    source.enqueue("mail2".into(), "".into(), NOW, long()).wait().unwrap();
-    source.backup(dir.path().join("backup"), patient()).wait().unwrap();
+    let ids =
+        source.enqueue_many(MAIL, vec!["v".into(); 1000], NOW, long_timeout()).wait().unwrap();
+    source.enqueue("mail2".into(), "".into(), NOW, long_timeout()).wait().unwrap();
+    source.backup(dir.path().join("backup"), backup_options()).wait().unwrap();
     let restored = ["_queues/", "_queues/mail/", "_queues/mail/"].map(|prefix| {
         let restore =
             target.restore_prefix(dir.path().join("backup"), prefix.into(), Default::default());
@@ -271,7 +278,7 @@ fn one_queue_is_restored_with_its_order_delays_and_errors() {
     });
     assert_eq!((restored, counts(&target)), ([0, 2005, 0], [1000, 1, 0, 1]));
     let [before, after] =
-        [&source, &target].map(|it| it.dead_jobs(MAIL, 9, long()).wait().unwrap());
+        [&source, &target].map(|it| it.dead_jobs(MAIL, 9, long_timeout()).wait().unwrap());
     assert_eq!((&after, after[0].error.as_str()), (&before, "last"));
     let jobs = [(); 40].map(|()| claim(&target, NOW).unwrap());
     assert_eq!(jobs.map(|job| job.id()), ids[..40]);

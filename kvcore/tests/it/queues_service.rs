@@ -15,17 +15,12 @@ use kvcore::rpc::message::{
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::cluster::Cluster;
-use crate::secure::block_on;
+use crate::cluster::{Cluster, block_on};
+use crate::grpc::{assert_code, channel};
 
 const HOUR_MS: u64 = 3_600_000;
 
 type Queues = QueuesClient<Channel>;
-
-async fn channel(cluster: &Cluster, node: usize) -> Channel {
-    let address = format!("http://{}", cluster.node(node).address());
-    Channel::from_shared(address).unwrap().connect().await.unwrap()
-}
 
 fn attempt(sequence: u64) -> Option<Attempt> {
     let not_after_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 60_000;
@@ -65,7 +60,7 @@ fn rules_are_declared_and_listed() {
         }
         enqueue(&mut Queues::new(channel(&cluster, 0).await), None).await;
         for bad in ["", "user/a/", "_queues/"] {
-            assert_eq!(client.colocate(rule(bad)).await.unwrap_err().code(), Code::InvalidArgument);
+            assert_code(client.colocate(rule(bad)).await, Code::InvalidArgument);
         }
         let mut other = ClusterClient::new(channel(&cluster, 1).await);
         let listed = other.list_colocations(ListColocationsRequest {}).await.unwrap();
@@ -113,13 +108,10 @@ fn an_expired_claim_is_refused_and_the_last_retry_makes_the_job_dead() {
             (None, Code::InvalidArgument),
         ] {
             let renew = RenewClaimRequest { claim: claim.clone(), ttl_ms: 0 };
-            assert_eq!(client.renew_claim(renew).await.unwrap_err().code(), code);
+            assert_code(client.renew_claim(renew).await, code);
             let retry = RetryRequest { claim: claim.clone(), ..Default::default() };
-            assert_eq!(client.retry(retry).await.unwrap_err().code(), code);
-            assert_eq!(
-                client.ack(AckRequest { claim, attempt: None }).await.unwrap_err().code(),
-                code
-            );
+            assert_code(client.retry(retry).await, code);
+            assert_code(client.ack(AckRequest { claim, attempt: None }).await, code);
         }
         client.release_job(ReleaseJobRequest { claim: second }).await.unwrap();
         let last = claim(&mut client, 0).await.claim;
@@ -162,7 +154,7 @@ fn writes_acknowledgements_and_new_jobs_commit_together_and_once() {
         request.writes = vec![write("k/refused")];
         let check = Some(commit_check::Check::Key(KeyCheck { key: "absent".into(), revision: 1 }));
         let failing = CommitJobsRequest { checks: vec![CommitCheck { check }], ..request.clone() };
-        assert_eq!(client.commit_jobs(failing).await.unwrap_err().code(), Code::Aborted);
+        assert_code(client.commit_jobs(failing).await, Code::Aborted);
         assert_eq!(counts(&mut client).await, [0, 1, 2, 0]);
 
         let writes = ["k/1", "k/2"].map(write).into();

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kvcore::api::{Bytes, CallOptions, Change, Client, ClientOptions, Consistency};
+use kvcore::api::{Bytes, CallOptions, Change, Client, Consistency};
 
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, StopOnDrop};
 
 const KEYS: usize = 16;
 
@@ -27,13 +27,13 @@ fn read_all(client: &Client, consistency: Consistency) -> Vec<u64> {
 #[test]
 fn a_transaction_is_never_missed_once_it_was_acknowledged_or_seen() {
     let cluster = Cluster::start(3, 8, true);
-    let reader = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
+    let reader = cluster.connect();
     let writer = cluster.client(0);
     write_all(&writer, 0);
     let (done, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let _end = End(&done);
+            let _stop_guard = StopOnDrop(&done);
             for version in 1..=40 {
                 write_all(&writer, version);
                 acknowledged.store(version, Ordering::SeqCst);

@@ -2,11 +2,10 @@
 
 use kvcore::api::{Change, Client, Kind, Node, NodeConfig, ScanOptions, Transaction};
 
-use crate::cluster::{metric, put};
-use crate::secure::long;
+use crate::cluster::{assert_fails, long_timeout, metric, put};
 
 fn read(client: &Client) -> Transaction {
-    let transaction = client.begin_transaction(long()).unwrap();
+    let transaction = client.begin_transaction(long_timeout()).unwrap();
     let users = ScanOptions { prefix: Some("user/".into()), ..ScanOptions::default() };
     assert!(!transaction.scan(users).wait().unwrap().is_empty());
     assert_eq!(transaction.get("absent".into()).wait().unwrap(), None);
@@ -17,7 +16,7 @@ fn create_and_delete(client: &Client, key: &'static str, times: usize) {
     let both =
         [Change::Put { key: key.into(), value: "1".into() }, Change::Delete { key: key.into() }];
     let changes = both.into_iter().cycle().take(2 * times).collect();
-    assert!(client.batch(changes, long()).wait().unwrap().iter().all(Result::is_ok));
+    assert!(client.batch(changes, long_timeout()).wait().unwrap().iter().all(Result::is_ok));
 }
 
 #[test]
@@ -66,7 +65,7 @@ fn a_conflict_is_an_error_of_try_commit() {
     writing.put("absent".into(), "1".into()).unwrap();
     put(&client, "user/1", "2").unwrap();
     for transaction in [reading, writing] {
-        assert_eq!(transaction.try_commit().wait().unwrap_err().kind(), Kind::Conflict);
+        assert_fails(transaction.try_commit().wait(), Kind::Conflict);
     }
     #[expect(deprecated, reason = "the compiler must warn that this can hide a conflict")]
     let retry = released.commit().wait().unwrap();

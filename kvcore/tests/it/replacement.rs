@@ -2,37 +2,38 @@
 
 use kvcore::api::{Kind, Node, NodeConfig, WatchOptions};
 
-use crate::cluster::{Cluster, TIMEOUT, eventually, get, put};
-use crate::secure::long;
-use crate::watches::{open, thin};
+use crate::cluster::{
+    Cluster, TIMEOUT, assert_fails, eventually, get, long_timeout, put, thin_client,
+};
+use crate::watches::open;
 
 #[test]
 fn calls_and_watches_fail_with_the_cause_when_another_cluster_has_the_address() {
     let mut cluster = Cluster::start(1, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let watch = open(&client, WatchOptions::prefix("config/"));
     cluster.stop(0);
     // An in-memory node comes back as a new cluster.
     cluster.restart(0);
-    assert_eq!(watch.recv_timeout(TIMEOUT).unwrap_err().kind(), Kind::WrongCluster);
-    assert_eq!(put(&client, "key", "old").unwrap_err().kind(), Kind::WrongCluster);
-    assert_eq!(get(&client, "key").unwrap_err().kind(), Kind::WrongCluster);
-    assert_eq!(client.members().wait().unwrap_err().kind(), Kind::WrongCluster);
-    assert_eq!(get(&thin(&cluster), "key").unwrap(), None);
+    assert_fails(watch.recv_timeout(TIMEOUT), Kind::WrongCluster);
+    assert_fails(put(&client, "key", "old"), Kind::WrongCluster);
+    assert_fails(get(&client, "key"), Kind::WrongCluster);
+    assert_fails(client.members().wait(), Kind::WrongCluster);
+    assert_eq!(get(&thin_client(&cluster), "key").unwrap(), None);
     cluster.close();
 }
 
 #[test]
 fn an_idle_client_follows_the_replacement_of_all_nodes() {
     let mut cluster = Cluster::start(2, 1, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     put(&client, "key", "value").unwrap();
     let join = vec![cluster.node(0).address()];
     let added = Node::start(NodeConfig { join, ..NodeConfig::default() }).wait().unwrap();
     let admin = added.client().unwrap();
     for old in 0..2 {
         eventually("the leave is accepted", || {
-            admin.leave(cluster.node(old).id(), long()).wait().is_ok()
+            admin.leave(cluster.node(old).id(), long_timeout()).wait().is_ok()
         });
         let departed = cluster.node(old).departed();
         eventually("the node has left", || departed.is_ready());

@@ -1,20 +1,18 @@
 //! Tests that a Raft message is delivered only to the replica id that it names.
 
-// All of this is test code: whatever goes wrong here is a failed test.
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvcore::rpc::message::{AskVote, Position, Vote, reply, request};
 use kvcore::rpc::{Identity, Pool};
-use kvcore::types::{Clock, Entropy, Kind, Limits, NodeId, Seam};
+use kvcore::types::{Clock, Entropy, Environment, Kind, Limits, NodeId};
 
 use crate::cluster::{Cluster, put};
 
 #[derive(Debug)]
-struct Still;
+struct FixedEnv;
 
-impl Clock for Still {
+impl Clock for FixedEnv {
     fn monotonic(&self) -> Duration {
         Duration::ZERO
     }
@@ -24,27 +22,27 @@ impl Clock for Still {
     }
 }
 
-impl Entropy for Still {
+impl Entropy for FixedEnv {
     fn next_u64(&self) -> u64 {
         0
     }
 }
 
 #[test]
-fn a_message_for_another_replica_is_not_taken() {
+fn a_message_for_another_replica_is_rejected() {
     let cluster = Cluster::start(1, 1, false);
     put(&cluster.client(0), "key", "value").unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let ask = |to: u64, term: u64| {
-        let seam = Seam { clock: Arc::new(Still), entropy: Arc::new(Still) };
+    let request_vote = |to: u64, term: u64| {
+        let env = Environment { clock: Arc::new(FixedEnv), entropy: Arc::new(FixedEnv) };
         let address = cluster.node(0).address();
-        let stranger = Identity {
+        let non_member = Identity {
             node: Some(NodeId(99)),
             cluster: Some(cluster.node(0).cluster()),
             address: "127.0.0.1:1".into(),
         };
         runtime.block_on(async move {
-            let pool = Pool::new(stranger, None, &Limits::default(), seam);
+            let pool = Pool::new(non_member, None, &Limits::default(), env);
             let vote = AskVote {
                 group: 0,
                 to,
@@ -54,16 +52,16 @@ fn a_message_for_another_replica_is_not_taken() {
                 transfer: true,
             };
             let peer = pool.address_peer(&address);
-            let answer = peer.call(request::Body::AskVote(vote), Duration::from_secs(10)).await;
+            let response = peer.call(request::Body::AskVote(vote), Duration::from_secs(10)).await;
             pool.close().await;
-            answer
+            response
         })
     };
-    // The founder's metadata replica is 1, so its only partition's is 2.
-    let answer = ask(2, 7).unwrap();
-    assert!(matches!(answer, reply::Body::Voted(_)));
+    // The first node's metadata replica has id 1, so its only partition replica has id 2.
+    let response = request_vote(2, 7).unwrap();
+    assert!(matches!(response, reply::Body::Voted(_)));
     for to in [0, 1, 3, u64::MAX] {
-        let error = ask(to, 9).unwrap_err();
+        let error = request_vote(to, 9).unwrap_err();
         assert_eq!(error.kind(), Kind::Unavailable, "{to}");
         assert!(error.message().contains("not on this node"), "{error}");
     }

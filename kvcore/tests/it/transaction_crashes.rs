@@ -15,8 +15,7 @@ use rustix::process::{Signal, getpid, kill_process};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 
-use crate::cluster::{End, eventually, metric};
-use crate::secure::long;
+use crate::cluster::{StopOnDrop, eventually, long_timeout, metric};
 use crate::transactions::{add, number, prefix};
 
 const TEST: &str = "transaction_crashes::a_kill_at_any_step_keeps_the_total_and_leaves_no_lock";
@@ -79,7 +78,7 @@ fn serve(settings: &str) {
 
 struct Process {
     child: Child,
-    answers: Lines<BufReader<ChildStdout>>,
+    responses: Lines<BufReader<ChildStdout>>,
     directory: PathBuf,
     address: String,
 }
@@ -93,22 +92,22 @@ impl Process {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let answers = BufReader::new(child.stdout.take().unwrap()).lines();
-        Process { child, answers, directory: directory.to_owned(), address: String::new() }
+        let responses = BufReader::new(child.stdout.take().unwrap()).lines();
+        Process { child, responses, directory: directory.to_owned(), address: String::new() }
     }
 
     fn wait_ready(&mut self) {
-        self.address = self.answer().expect("the node starts");
+        self.address = self.read_response().expect("the node starts");
     }
 
-    fn answer(&mut self) -> Option<String> {
-        self.answers.find_map(|line| Some(line.ok()?.strip_prefix("> ")?.to_owned()))
+    fn read_response(&mut self) -> Option<String> {
+        self.responses.find_map(|line| Some(line.ok()?.strip_prefix("> ")?.to_owned()))
     }
 
     /// Sets the fatal step. Returns the number of prepared transactions, unless the process has died.
     fn kill_at(&mut self, step: &str) -> Option<u64> {
         writeln!(self.child.stdin.as_mut()?, "{step}").ok()?;
-        self.answer()?.parse().ok()
+        self.read_response()?.parse().ok()
     }
 
     fn is_dead(&mut self) -> bool {
@@ -148,14 +147,14 @@ fn accounts(transfer: usize) -> [Bytes; 2] {
     [from, (from + 1 + transfer % (ACCOUNTS - 1)) % ACCOUNTS].map(|n| format!("account/{n}").into())
 }
 
-/// Each transfer that was started, and whether it was applied, if its caller was told.
-type Ledger = Mutex<Vec<Option<bool>>>;
+/// Whether each started transfer was applied, or `None` if its outcome is unknown.
+type TransferLog = Mutex<Vec<Option<bool>>>;
 
-fn transfer(client: &Client, ledger: &Ledger) {
+fn transfer(client: &Client, transfers: &TransferLog) {
     let id = {
-        let mut ledger = ledger.lock().unwrap();
-        ledger.push(None);
-        ledger.len() - 1
+        let mut transfers = transfers.lock().unwrap();
+        transfers.push(None);
+        transfers.len() - 1
     };
     let [from, to] = accounts(id);
     let body = |tx: &Transaction| {
@@ -163,23 +162,27 @@ fn transfer(client: &Client, ledger: &Ledger) {
         add(tx, to.clone(), 1)?;
         tx.put(format!("transfer/{id}").into(), Bytes::new())
     };
-    ledger.lock().unwrap()[id] = match client.transact(body, long()) {
+    transfers.lock().unwrap()[id] = match client.transact(body, long_timeout()) {
         Ok(()) => Some(true),
         Err(error) => (!error.kind().maybe_applied()).then_some(false),
     };
 }
 
-/// Checks that the balances are exactly those of the recorded transfers, and that no caller was told something else.
-fn audit(client: &Client, ledger: &Ledger) {
+/// Checks that the balances and the reported outcomes match the recorded transfers.
+fn audit(client: &Client, transfers: &TransferLog) {
     let mut balances = BTreeMap::<Bytes, i64>::new();
-    for (id, told) in ledger.lock().unwrap().iter().enumerate() {
-        let applied = client.get(format!("transfer/{id}").into(), long()).wait().unwrap().is_some();
-        assert!(told.is_none_or(|told| told == applied), "transfer {id}: applied={applied}");
+    for (id, reported) in transfers.lock().unwrap().iter().enumerate() {
+        let applied =
+            client.get(format!("transfer/{id}").into(), long_timeout()).wait().unwrap().is_some();
+        assert!(
+            reported.is_none_or(|reported| reported == applied),
+            "transfer {id}: applied={applied}"
+        );
         for (account, amount) in accounts(id).into_iter().zip([-1, 1]).filter(|_| applied) {
             *balances.entry(account).or_default() += amount;
         }
     }
-    let stored = client.transact(|tx| tx.scan(prefix("account/")).wait(), long()).unwrap();
+    let stored = client.transact(|tx| tx.scan(prefix("account/")).wait(), long_timeout()).unwrap();
     let stored: BTreeMap<_, _> =
         stored.into_iter().map(|(key, it)| (key, number(Some(it)))).collect();
     assert!(!stored.is_empty());
@@ -200,22 +203,22 @@ fn a_kill_at_any_step_keeps_the_total_and_leaves_no_lock() {
     }
     let endpoints = nodes.iter().map(|node| node.address.as_str()).collect::<Vec<_>>().join(",");
     let client = Client::connect(&endpoints, ClientOptions::default()).wait().unwrap();
-    let ledger = Ledger::default();
+    let transfers = TransferLog::default();
     for (round, step) in COORDINATOR.iter().chain(&PARTICIPANT).chain(&RECOVERY).enumerate() {
         eventually("each node has all replicas and leads some", || {
             let Ok(ring) = client.ring().wait() else { return false };
             let ready = ring.nodes.iter().filter(|node| node.replicas == 8 && node.leaders > 0);
             ring.moves.is_empty() && ready.count() == 3
         });
-        transfer(&client, &ledger);
+        transfer(&client, &transfers);
         nodes.rotate_left(1);
         let done = AtomicBool::new(false);
         let healed = std::thread::scope(|scope| {
-            let end = End(&done);
+            let stop_guard = StopOnDrop(&done);
             for _ in 0..4 {
                 scope.spawn(|| {
                     while !done.load(Ordering::Relaxed) {
-                        transfer(&client, &ledger);
+                        transfer(&client, &transfers);
                     }
                 });
             }
@@ -232,7 +235,7 @@ fn a_kill_at_any_step_keeps_the_total_and_leaves_no_lock() {
                 }
                 nodes[usize::from(recovery)..].iter_mut().any(Process::is_dead)
             });
-            drop(end);
+            drop(stop_guard);
             // Otherwise the survivors have a quorum, and must recover without the dead node.
             if recovery {
                 restart_dead(&mut nodes);
@@ -245,8 +248,8 @@ fn a_kill_at_any_step_keeps_the_total_and_leaves_no_lock() {
         let took = healed.elapsed();
         println!("round {round}, killed at {step}: no locks after {took:?}");
         assert!(took <= LOCK_BOUND, "{step}: locks remained for {took:?}");
-        audit(&client, &ledger);
+        audit(&client, &transfers);
         restart_dead(&mut nodes);
     }
-    audit(&client, &ledger);
+    audit(&client, &transfers);
 }

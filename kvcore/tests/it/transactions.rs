@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Check, Client, ClientOptions, Error, Kind, Node,
-    NodeOptions, Result, ScanOptions, Transaction, limits,
+    Bytes, CallOptions, Change, Changed, Check, Error, Kind, Node, NodeOptions, Result,
+    ScanOptions, Transaction, limits,
 };
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRng, TestRunner};
 
-use crate::cluster::{Cluster, End, eventually, get, metric, put};
-use crate::secure::long;
+use crate::cluster::{
+    Cluster, StopOnDrop, assert_fails, count, eventually, get, long_timeout, metric, put,
+    timeout_ms, write_atomically,
+};
 
 fn account(number: usize) -> Bytes {
     format!("account/{number}").into()
@@ -35,7 +37,7 @@ fn set(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Change {
     Change::Put { key: key.into(), value: value.into() }
 }
 
-fn no_locks_remain(cluster: &Cluster) {
+fn wait_for_no_locks(cluster: &Cluster) {
     eventually("no locks remain", || {
         (0..3).all(|node| metric(cluster.node(node), "transactions_prepared") == 0)
     });
@@ -51,14 +53,14 @@ fn a_loop_or_a_panic_after_inconsistent_reads_is_retried() {
             runs += 1;
             let first = tx.get("a".into()).wait()?;
             if runs == 1 {
-                client.commit(Vec::new(), vec![set("a", value), set("b", value)], long()).wait()?;
+                write_atomically(&client, vec![set("a", value), set("b", value)])?;
             }
             while first != tx.get("b".into()).wait()? {
                 assert_eq!(value, "loop");
             }
             Ok(())
         };
-        client.transact(function, long()).unwrap();
+        client.transact(function, long_timeout()).unwrap();
         assert_eq!(runs, 2);
     }
 }
@@ -72,10 +74,9 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
     };
     let (done, rounds) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; 21]);
     std::thread::scope(|scope| {
-        let _end = End(&done);
+        let _stop_guard = StopOnDrop(&done);
         for (worker, rounds) in rounds.iter().enumerate() {
-            let client =
-                Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
+            let client = cluster.connect();
             let done = &done;
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
@@ -88,10 +89,10 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
                                     .and_then(|()| add(tx, to.clone(), 5))
                                     .map(|()| 0)
                             },
-                            long(),
+                            long_timeout(),
                         ),
-                        16 => client.transact(by_key, long()),
-                        17 => client.transact(by_scan, long()),
+                        16 => client.transact(by_key, long_timeout()),
+                        17 => client.transact(by_scan, long_timeout()),
                         // A writer of all ten keys.
                         18 => client.transact(
                             |tx| {
@@ -99,15 +100,17 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
                                     .try_for_each(|n| add(tx, account(n), 2 * n as i64 - 9))
                                     .map(|()| 0)
                             },
-                            long(),
+                            long_timeout(),
                         ),
-                        // Plain operations are not starved either.
-                        19 => client.increment(from, 0, long()).wait().map(|_| 0),
-                        _ => (client.get_many((0..10).map(account).collect(), long()).wait())
-                            .and_then(|all| all.into_iter().try_for_each(|one| one.map(drop)))
-                            .and_then(|()| {
-                                client.count("account/".into(), long()).wait().map(|_| 0)
-                            }),
+                        // Non-transactional operations are not starved either.
+                        19 => client.increment(from, 0, long_timeout()).wait().map(|_| 0),
+                        _ => (client
+                            .get_many((0..10).map(account).collect(), long_timeout())
+                            .wait())
+                        .and_then(|all| all.into_iter().try_for_each(|one| one.map(drop)))
+                        .and_then(|()| {
+                            client.count("account/".into(), long_timeout()).wait().map(|_| 0)
+                        }),
                     };
                     assert_eq!(total.unwrap(), 0, "worker {worker}");
                     // A plain write overtakes reservations after 0.5 s, which on a slow machine could starve the others.
@@ -123,22 +126,22 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
         }
     });
     println!("rounds of each worker: {rounds:?}");
-    assert_eq!(cluster.client(0).transact(by_key, long()).unwrap(), 0);
-    no_locks_remain(&cluster);
+    assert_eq!(cluster.client(0).transact(by_key, long_timeout()).unwrap(), 0);
+    wait_for_no_locks(&cluster);
     cluster.close();
 }
 
 #[test]
-fn a_reader_makes_progress_among_plain_writers() {
-    let node = lone(8, None);
+fn a_reader_makes_progress_among_non_transactional_writers() {
+    let node = single_node(8, None);
     let (client, done) = (node.client().unwrap(), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _end = End(&done);
+        let _stop_guard = StopOnDrop(&done);
         for n in 0..10 {
             let (client, done) = (&client, &done);
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
-                    client.increment(account(n), 1, long()).wait().unwrap();
+                    client.increment(account(n), 1, long_timeout()).wait().unwrap();
                 }
             });
         }
@@ -146,30 +149,32 @@ fn a_reader_makes_progress_among_plain_writers() {
             (0..10).map(|n| tx.get(account(n)).wait().map(number)).collect::<Result<Vec<_>>>()
         };
         eventually("all keys grow", || {
-            client.transact(read, long()).unwrap().iter().all(|count| *count > 50)
+            client.transact(read, long_timeout()).unwrap().iter().all(|count| *count > 50)
         });
     });
     node.close().unwrap();
 }
 
 #[test]
-fn a_commit_is_visible_at_once_and_a_conflict_names_its_check() {
+fn a_commit_is_immediately_visible_and_a_conflict_reports_its_check() {
     let cluster = Cluster::start(3, 8, false);
     let client = cluster.client(0);
     let mut writes: Vec<Change> = (0..20).map(|n| set(account(n), "1")).collect();
     writes.extend([Change::Delete { key: account(19) }, Change::Delete { key: account(19) }]);
-    let results = client.commit(vec![Check::prefix("account/")], writes, long()).wait().unwrap();
+    let results =
+        client.commit(vec![Check::prefix("account/")], writes, long_timeout()).wait().unwrap();
     let deleted = [true, false].map(|existed| Changed::Deleted { existed });
     assert_eq!(results[20..], deleted);
     let mut checks = Vec::new();
     for (n, result) in results[..19].iter().enumerate() {
         let revision =
-            cluster.client(n % 3).get(account(n), long()).wait().unwrap().unwrap().revision;
+            cluster.client(n % 3).get(account(n), long_timeout()).wait().unwrap().unwrap().revision;
         assert_eq!(*result, Changed::Put { revision });
         checks.push(Check::revision(account(n), revision));
     }
     checks.push(Check::prefix("account/"));
-    let commit = |checks| client.commit(checks, vec![set("x", ""), set("y", "")], long()).wait();
+    let commit =
+        |checks| client.commit(checks, vec![set("x", ""), set("y", "")], long_timeout()).wait();
     for n in 0..19 {
         let mut wrong = checks.clone();
         wrong[n] = Check::absent(account(n));
@@ -184,7 +189,7 @@ fn a_commit_is_visible_at_once_and_a_conflict_names_its_check() {
     }
     assert_eq!((get(&client, "x").unwrap(), get(&client, "y").unwrap()), (None, None));
     commit(checks).unwrap();
-    no_locks_remain(&cluster);
+    wait_for_no_locks(&cluster);
     cluster.close();
 }
 
@@ -199,29 +204,31 @@ fn transactions_at_the_limits_commit_and_larger_ones_apply_nothing() {
                 (0..count).for_each(|n| drop(tx.put(account(n), "1".into())));
                 Ok::<_, Error>(())
             },
-            long(),
+            long_timeout(),
         )
     };
-    let count = || client.count("account/".into(), long()).wait().unwrap();
-    let scan = || client.transact(|tx| tx.scan(prefix("account/")).wait(), long());
-    assert_eq!(fill(limits::BATCH_OPERATIONS + 1).unwrap_err().kind(), Kind::TooLarge);
-    assert_eq!(count(), 0);
+    let scan = || client.transact(|tx| tx.scan(prefix("account/")).wait(), long_timeout());
+    assert_fails(fill(limits::BATCH_OPERATIONS + 1), Kind::TooLarge);
+    assert_eq!(count(&client, "account/"), 0);
     fill(limits::BATCH_OPERATIONS).unwrap();
-    assert_eq!((count(), scan().unwrap().len()), (10_000, 10_000));
+    assert_eq!((count(&client, "account/"), scan().unwrap().len()), (10_000, 10_000));
     put(&client, "account/more", "").unwrap();
-    assert_eq!(scan().unwrap_err().kind(), Kind::TooLarge);
+    assert_fails(scan(), Kind::TooLarge);
     let ranges = vec![Check::prefix(vec![b'r'; limits::KEY_BYTES]); 20];
-    assert_eq!(client.commit(ranges, vec![], long()).wait().unwrap_err().kind(), Kind::TooLarge);
+    assert_fails(client.commit(ranges, vec![], long_timeout()).wait(), Kind::TooLarge);
     let large =
         |count| (0..count).map(|n| set(format!("large/{n}"), vec![1; (4 << 20) - 100])).collect();
-    assert_eq!(client.commit(vec![], large(5), long()).wait().unwrap_err().kind(), Kind::TooLarge);
-    client.commit(vec![], large(4), long()).wait().unwrap();
-    assert_eq!(client.delete_prefix("account/".into(), false, long()).wait().unwrap(), 10_001);
-    assert_eq!(client.count(Bytes::new(), long()).wait().unwrap(), 4);
+    assert_fails(write_atomically(&client, large(5)), Kind::TooLarge);
+    write_atomically(&client, large(4)).unwrap();
+    assert_eq!(
+        client.delete_prefix("account/".into(), false, long_timeout()).wait().unwrap(),
+        10_001
+    );
+    assert_eq!(count(&client, ""), 4);
     cluster.close();
 }
 
-fn lone(partitions: u16, feature_level: Option<u8>) -> Node {
+fn single_node(partitions: u16, feature_level: Option<u8>) -> Node {
     let mut options = NodeOptions::default();
     options.config.founding.partitions = Some(partitions);
     options.feature_level = feature_level;
@@ -230,38 +237,40 @@ fn lone(partitions: u16, feature_level: Option<u8>) -> Node {
 
 #[test]
 fn count_and_delete_prefix_cover_many_pages() {
-    let node = lone(1, None);
+    let node = single_node(1, None);
     let client = node.client().unwrap();
     for first in [0, 9000, 18_000] {
         let pairs = (first..first + 9000).map(|n| (account(n), Bytes::new())).collect();
-        client.put_many(pairs, long()).wait().unwrap();
+        client.put_many(pairs, long_timeout()).wait().unwrap();
     }
     put(&client, "account0", "").unwrap();
-    assert_eq!(client.count("account/".into(), long()).wait().unwrap(), 27_000);
-    assert_eq!(client.delete_prefix("account/".into(), false, long()).wait().unwrap(), 27_000);
-    assert_eq!(client.delete_prefix(Bytes::new(), true, long()).wait().unwrap(), 1);
+    assert_eq!(count(&client, "account/"), 27_000);
+    assert_eq!(
+        client.delete_prefix("account/".into(), false, long_timeout()).wait().unwrap(),
+        27_000
+    );
+    assert_eq!(client.delete_prefix(Bytes::new(), true, long_timeout()).wait().unwrap(), 1);
     node.close().unwrap();
 }
 
 #[test]
 fn transactions_work_as_soon_as_the_upgrade_is_finalized() {
-    let node = lone(8, Some(2));
+    let node = single_node(8, Some(2));
     let client = node.client().unwrap();
-    let commit =
-        || client.commit(vec![], (0..9).map(|n| set(account(n), "")).collect(), long()).wait();
+    let commit = || write_atomically(&client, (0..9).map(|n| set(account(n), "")).collect());
     let error = commit().unwrap_err();
     assert!(error.kind() == Kind::Unsupported && error.to_string().contains("finalize"), "{error}");
-    assert_eq!(client.count(Bytes::new(), long()).wait().unwrap(), 0);
-    client.finalize_upgrade(long()).wait().unwrap();
+    assert_eq!(count(&client, ""), 0);
+    client.finalize_upgrade(long_timeout()).wait().unwrap();
     assert_eq!(commit().unwrap().len(), 9);
     node.close().unwrap();
 }
 
 #[test]
-fn a_transaction_that_runs_out_of_time_says_that_nothing_was_applied() {
-    let node = lone(8, None);
+fn a_timed_out_transaction_reports_that_nothing_was_applied() {
+    let node = single_node(8, None);
     let client = node.client().unwrap();
-    let short = CallOptions { timeout: Some(Duration::from_millis(500)), ..CallOptions::default() };
+    let short = timeout_ms(500);
     let conflicting = |tx: &Transaction| {
         add(tx, "a".into(), 1)?;
         tx.put("b".into(), "1".into())?;
@@ -276,29 +285,29 @@ fn a_transaction_that_runs_out_of_time_says_that_nothing_was_applied() {
 }
 
 #[test]
-fn a_limited_scan_conflicts_only_with_changes_to_what_it_covered() {
-    let node = lone(8, None);
+fn a_limited_scan_conflicts_only_within_the_scanned_range() {
+    let node = single_node(8, None);
     let client = node.client().unwrap();
     for (reverse, added, attempts) in
         [(false, "k1", 2), (false, "k5", 1), (true, "k9", 2), (true, "k5", 1)]
     {
-        client.delete_prefix("k".into(), false, long()).wait().unwrap();
-        client.commit(vec![], vec![set("k2", ""), set("k8", "")], long()).wait().unwrap();
+        client.delete_prefix("k".into(), false, long_timeout()).wait().unwrap();
+        write_atomically(&client, vec![set("k2", ""), set("k8", "")]).unwrap();
         let mut runs = 0;
         let first = |tx: &Transaction| {
             tx.scan(ScanOptions { limit: Some(1), reverse, ..prefix("k") }).wait()?;
             runs += 1;
             if runs == 1 { put(&client, added, "").map(drop) } else { Ok(()) }
         };
-        client.transact(first, long()).unwrap();
+        client.transact(first, long_timeout()).unwrap();
         assert_eq!(runs, attempts, "reverse={reverse} added={added}");
     }
     node.close().unwrap();
 }
 
 #[test]
-fn a_transaction_reads_like_a_map() {
-    let node = lone(4, None);
+fn transaction_reads_match_a_model() {
+    let node = single_node(4, None);
     let client = node.client().unwrap();
     let model = std::cell::RefCell::new(BTreeMap::<Bytes, Bytes>::new());
     let key = || "[a-d]{1,2}".prop_map(Bytes::from);
@@ -306,7 +315,7 @@ fn a_transaction_reads_like_a_map() {
     let config = Config { cases: 100, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let run = TestRunner::new_with_rng(config, rng).run(&steps, |steps| {
-        let (tx, mut model) = (client.begin_transaction(long())?, model.borrow_mut());
+        let (tx, mut model) = (client.begin_transaction(long_timeout())?, model.borrow_mut());
         for (kind, key, other, limit, reverse) in steps {
             match kind {
                 0 | 1 => tx
@@ -330,7 +339,7 @@ fn a_transaction_reads_like_a_map() {
             }
         }
         tx.try_commit().wait()?;
-        assert_eq!(tx.get("a".into()).wait().unwrap_err().kind(), Kind::Closed);
+        assert_fails(tx.get("a".into()).wait(), Kind::Closed);
         Ok(())
     });
     run.unwrap();
@@ -346,11 +355,8 @@ fn closing_a_store_completes_its_transactions() {
     eventually("a closed store holds all keys of its last commit", || {
         let node = Node::start_with(options.clone()).wait().unwrap();
         let client = node.client().unwrap();
-        client.delete_prefix(Bytes::new(), true, long()).wait().unwrap();
-        client
-            .commit(vec![], (0..40).map(|n| set(account(n), "")).collect(), long())
-            .wait()
-            .unwrap();
+        client.delete_prefix(Bytes::new(), true, long_timeout()).wait().unwrap();
+        write_atomically(&client, (0..40).map(|n| set(account(n), "")).collect()).unwrap();
         node.close().unwrap();
         let stored = kvcore::api::inspect(directory.path(), true);
         stored.unwrap().replicas.iter().map(|replica| replica.keys).sum::<u64>() == 40

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvcore::api::{
-    AccessChange, Bytes, Client, ClientOptions, Event, Kind, Node, NodeConfig, Permission, Watch,
-    WatchOptions,
+    AccessChange, Bytes, Client, Event, Kind, Node, NodeConfig, Permission, Watch, WatchOptions,
 };
 
-use crate::cluster::{Cluster, End, TIMEOUT, eventually, metric, put};
-use crate::secure::{Secure, block_on, long};
+use crate::cluster::{
+    Cluster, StopOnDrop, TIMEOUT, assert_error, block_on, eventually, long_timeout, metric, put,
+    thin_client,
+};
+use crate::tls_cluster::TlsCluster;
 
 pub fn open(client: &Client, mut options: WatchOptions) -> Watch {
     options.timeout = Some(TIMEOUT);
@@ -18,11 +20,6 @@ pub fn open(client: &Client, mut options: WatchOptions) -> Watch {
 
 pub fn next(watch: &Watch) -> Event {
     watch.recv_timeout(TIMEOUT).unwrap().expect("no event arrived")
-}
-
-pub fn thin(cluster: &Cluster) -> Client {
-    let options = ClientOptions { timeout: TIMEOUT, ..ClientOptions::default() };
-    Client::connect(&cluster.endpoints(), options).wait().unwrap()
 }
 
 fn resumed(mut options: WatchOptions, cursor: String) -> WatchOptions {
@@ -46,24 +43,27 @@ fn small_journal() -> Node {
 #[test]
 fn every_change_arrives_once_and_in_order_while_nodes_restart() {
     let mut cluster = Cluster::start(3, 4, true);
-    let (client, done) = (thin(&cluster), AtomicBool::new(false));
+    let (client, done) = (thin_client(&cluster), AtomicBool::new(false));
     let watch = open(&client, WatchOptions::prefix("n/"));
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let rounds = (0..).take_while(|_| !done.load(Ordering::Relaxed));
             rounds
                 .map(|round| {
-                    client.increment(format!("n/{}", round % 8).into(), 1, long()).wait().unwrap()
+                    client
+                        .increment(format!("n/{}", round % 8).into(), 1, long_timeout())
+                        .wait()
+                        .unwrap()
                 })
                 .count()
         });
-        let end = End(&done);
+        let stop_guard = StopOnDrop(&done);
         for node in 0..3 {
             cluster.stop(node);
             cluster.restart(node);
-            cluster.settle();
+            cluster.wait_stable();
         }
-        drop(end);
+        drop(stop_guard);
         writer.join().unwrap()
     });
     let mut counts = BTreeMap::<Bytes, u64>::new();
@@ -103,14 +103,14 @@ fn a_listing_that_is_resumed_at_every_event_misses_and_repeats_nothing() {
 }
 
 #[test]
-fn a_watcher_that_does_not_read_delays_nobody_and_is_told_of_its_loss() {
+fn a_stalled_watcher_blocks_no_others_and_reports_lost_history() {
     let node = small_journal();
     let client = node.client().unwrap();
     let (slow, fast) =
         (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::key("k")));
     let (first, value) = (slow.cursor(), Bytes::from(vec![0; 256 << 10]));
     for _ in 0..64 {
-        let revision = client.put("k".into(), value.clone(), long()).wait().unwrap();
+        let revision = client.put("k".into(), value.clone(), long_timeout()).wait().unwrap();
         assert_eq!(next(&fast).revision, revision);
     }
     assert!(metric(&node, "watch_journal_bytes") < 9 << 20);
@@ -125,19 +125,19 @@ fn a_watcher_that_does_not_read_delays_nobody_and_is_told_of_its_loss() {
         }
     };
     assert_eq!(buffered, 4, "1 MiB of consecutive events");
-    assert!(error.kind() == Kind::NotFound && error.message().contains("history"), "{error}");
+    assert_error(&error, Kind::NotFound, "history");
     let error = client.watch(resumed(WatchOptions::key("k"), first)).wait().unwrap_err();
     assert_eq!(error.kind(), Kind::NotFound);
     node.close().unwrap();
 }
 
 #[test]
-fn a_watcher_that_fell_behind_catches_up_and_goes_on() {
+fn a_lagging_watcher_catches_up() {
     let node = small_journal();
     let client = node.client().unwrap();
     let (slow, fast) =
         (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::prefix("")));
-    let write = || client.put("k".into(), vec![0; 64 << 10].into(), long()).wait().unwrap();
+    let write = || client.put("k".into(), vec![0; 64 << 10].into(), long_timeout()).wait().unwrap();
     for count in [64, 1, 1] {
         let revisions: Vec<_> = (0..count).map(|_| write()).collect();
         for watch in [&fast, &slow] {
@@ -150,12 +150,12 @@ fn a_watcher_that_fell_behind_catches_up_and_goes_on() {
 #[test]
 fn many_watches_share_few_polls_and_each_gets_its_own_events() {
     let cluster = Cluster::start(1, 2, false);
-    let client = thin(&cluster);
+    let client = thin_client(&cluster);
     let watches: Vec<_> =
         (0..600).map(|n| open(&client, WatchOptions::prefix(format!("{n}/")))).collect();
     eventually("three groups poll two partitions", || metric(cluster.node(0), "watch_polls") == 6);
     let pairs = (0..600).map(|n| (format!("{n}/key").into(), Bytes::new()));
-    client.put_many(pairs.collect(), long()).wait().unwrap();
+    client.put_many(pairs.collect(), long_timeout()).wait().unwrap();
     for (n, watch) in watches.iter().enumerate() {
         assert_eq!(next(watch).key, format!("{n}/key"));
         assert!(watch.try_next().unwrap().is_none());
@@ -172,7 +172,7 @@ fn an_idle_watch_keeps_up_with_a_journal_that_others_fill() {
     let (idle, busy) =
         (open(&client, WatchOptions::key("idle")), open(&other, WatchOptions::key("busy")));
     for _ in 0..64 {
-        other.put("busy".into(), vec![0; 256 << 10].into(), long()).wait().unwrap();
+        other.put("busy".into(), vec![0; 256 << 10].into(), long_timeout()).wait().unwrap();
         next(&busy);
     }
     // This replaces the poll that has been waiting.
@@ -188,20 +188,17 @@ fn a_cursor_of_another_cluster_is_refused() {
     let cursor = open(&one.client().unwrap(), WatchOptions::key("k")).cursor();
     let error =
         other.client().unwrap().watch(resumed(WatchOptions::key("k"), cursor)).wait().unwrap_err();
-    assert!(
-        error.kind() == Kind::InvalidArgument && error.message().contains("another cluster"),
-        "{error}"
-    );
+    assert_error(&error, Kind::InvalidArgument, "another cluster");
 }
 
 #[test]
 fn closing_the_watch_the_client_or_the_node_wakes_a_waiter() {
-    for what in 0..3 {
+    for case in 0..3 {
         let node = small_journal();
         let client = node.client().unwrap();
         let watch = open(&client, WatchOptions::key("k"));
         let ready = watch.ready();
-        match what {
+        match case {
             0 => watch.close(),
             1 => client.close(),
             _ => node.close().unwrap(),
@@ -213,7 +210,7 @@ fn closing_the_watch_the_client_or_the_node_wakes_a_waiter() {
 
 #[test]
 fn revoking_a_permission_ends_only_the_watches_that_needed_it() {
-    let cluster = Secure::start(1);
+    let cluster = TlsCluster::start(1);
     let client = block_on(async {
         cluster.user("reader", Permission::Read, "a/").await;
         let (role, prefix, permission) = ("reader".into(), "b/".into(), Permission::Read);
@@ -242,20 +239,20 @@ fn a_cursor_outlasts_the_history_of_other_keys_and_a_restart() {
         (node.client().unwrap(), node)
     };
     let (client, node) = start();
-    let [quiet, busy] = ["config/", "jobs/"].map(WatchOptions::prefix);
-    let watch = open(&client, quiet.clone());
+    let [idle, busy] = ["config/", "jobs/"].map(WatchOptions::prefix);
+    let watch = open(&client, idle.clone());
     put(&client, "config/a", "1").unwrap();
     next(&watch);
     let (kept, lost) = (watch.cursor(), open(&client, busy.clone()).cursor());
     drop(watch);
     for _ in 0..10 {
-        client.put("jobs/state".into(), vec![0; 1 << 20].into(), long()).wait().unwrap();
+        client.put("jobs/state".into(), vec![0; 1 << 20].into(), long_timeout()).wait().unwrap();
     }
     node.close().unwrap();
 
     let (client, node) = start();
     put(&client, "config/a", "2").unwrap();
-    assert_eq!(next(&open(&client, resumed(quiet, kept))).value.unwrap(), "2");
+    assert_eq!(next(&open(&client, resumed(idle, kept))).value.unwrap(), "2");
     let error = client.watch(resumed(busy, lost)).wait().err().unwrap();
     assert_eq!(error.kind(), Kind::NotFound);
     node.close().unwrap();

@@ -6,7 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster::{Failed, Ledger, eventually, value_of};
+use cluster::{Failed, WriteLog, eventually, value_of};
 use kvcore::api::{CallOptions, Client, Error};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
@@ -14,156 +14,155 @@ use rand::{RngExt, SeedableRng};
 
 use crate::latency::Latencies;
 
-/// What is called: as many reads as writes. Each key is written once, and read again at random.
+/// An open-loop load of equal reads and writes. Each key is written once, and read back at random.
 #[derive(Clone, Debug)]
-pub struct Calls {
-    /// What every key begins with.
+pub struct MixedLoad {
+    /// The key prefix.
     pub prefix: String,
-    /// Bytes of each value.
+    /// The value size.
     pub value_bytes: usize,
-    /// So many calls begin every second, whether or not those before have ended.
+    /// Calls started per second.
     pub rate: u32,
 }
 
-/// Calls that are made beside what is measured. Ended by [`stop`](Calling::stop), or when dropped.
-pub struct Calling {
+/// A background load. Runs until [`stop`](Self::stop) or drop.
+pub struct RunningLoad {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 struct Shared {
-    calls: Calls,
+    config: MixedLoad,
     client: Client,
     stop: AtomicBool,
-    seen: Mutex<Seen>,
+    stats: Mutex<Stats>,
 }
 
 #[derive(Default)]
-struct Seen {
-    under_way: usize,
+struct Stats {
+    in_flight: usize,
     phase: Phase,
-    ledger: Ledger,
+    write_log: WriteLog,
 }
 
-/// What the calls came to that ended in a part of the run.
+/// The results of the calls that completed in one phase of a run.
 #[derive(Default)]
 pub struct Phase {
-    /// How long they took, those that failed included.
+    /// Includes failed calls.
     pub latencies: Latencies,
-    /// Those that failed, and the reads that did not give what was written, in words.
+    /// Descriptions of failed calls and wrong reads.
     pub failed: Vec<String>,
 }
 
-impl Calls {
-    /// Starts to call.
-    pub fn start(&self, client: &Client) -> Calling {
+impl MixedLoad {
+    /// Starts the load.
+    pub fn start(&self, client: &Client) -> RunningLoad {
         self.start_on(client, |_| true)
     }
 
-    /// Starts to call, with only the keys that `wanted` accepts.
-    pub fn start_on(&self, client: &Client, wanted: fn(&str) -> bool) -> Calling {
-        let ledger = Ledger { value_bytes: self.value_bytes, ..Ledger::default() };
+    /// Starts the load on only the keys that `filter` accepts.
+    pub fn start_on(&self, client: &Client, filter: fn(&str) -> bool) -> RunningLoad {
+        let write_log = WriteLog { value_bytes: self.value_bytes, ..WriteLog::default() };
         let shared = Arc::new(Shared {
-            calls: self.clone(),
+            config: self.clone(),
             client: client.clone(),
             stop: AtomicBool::new(false),
-            seen: Mutex::new(Seen { ledger, ..Seen::default() }),
+            stats: Mutex::new(Stats { write_log, ..Stats::default() }),
         });
         let thread = thread::spawn({
             let shared = shared.clone();
-            move || run(&shared, wanted)
+            move || run(&shared, filter)
         });
-        Calling { shared, thread: Some(thread) }
+        RunningLoad { shared, thread: Some(thread) }
     }
 }
 
-impl Calling {
-    /// What came of the calls that ended since the last time this was asked.
-    pub fn phase(&self) -> Phase {
-        std::mem::take(&mut self.shared.seen.lock().phase)
+impl RunningLoad {
+    /// Takes the results since the previous phase.
+    pub fn take_phase(&self) -> Phase {
+        std::mem::take(&mut self.shared.stats.lock().phase)
     }
 
     /// The writes so far.
-    pub fn ledger(&self) -> Ledger {
-        self.shared.seen.lock().ledger.clone()
+    pub fn write_log(&self) -> WriteLog {
+        self.shared.stats.lock().write_log.clone()
     }
 
-    /// Bytes of the values that were acknowledged so far.
-    pub fn written(&self) -> u64 {
-        let ledger = &self.shared.seen.lock().ledger;
-        (ledger.acknowledged.len() * ledger.value_bytes) as u64
+    /// The value bytes acknowledged so far.
+    pub fn written_bytes(&self) -> u64 {
+        let write_log = &self.shared.stats.lock().write_log;
+        (write_log.acknowledged.len() * write_log.value_bytes) as u64
     }
 
-    /// Lets every call end; all the writes.
+    /// Stops the load, waits for the calls in flight, and returns all writes.
     ///
     /// # Panics
-    /// If one does not end.
-    pub fn stop(mut self) -> Ledger {
-        self.end();
-        eventually(Duration::from_secs(60), "every call to end", || {
-            match self.shared.seen.lock().under_way {
+    /// If a call does not complete.
+    pub fn stop(mut self) -> WriteLog {
+        self.stop_thread();
+        eventually(Duration::from_secs(60), "every call to complete", || {
+            match self.shared.stats.lock().in_flight {
                 0 => Ok(()),
-                under_way => Err(under_way),
+                in_flight => Err(in_flight),
             }
         });
-        self.ledger()
+        self.write_log()
     }
 
-    fn end(&mut self) {
+    fn stop_thread(&mut self) {
         self.shared.stop.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
-            thread.join().expect("the load ends");
+            thread.join().expect("the load thread panicked");
         }
     }
 }
 
-impl Drop for Calling {
+impl Drop for RunningLoad {
     fn drop(&mut self) {
         if !thread::panicking() {
-            self.end();
+            self.stop_thread();
         }
         self.shared.stop.store(true, Ordering::SeqCst);
     }
 }
 
-fn run(shared: &Arc<Shared>, wanted: fn(&str) -> bool) {
-    let calls = &shared.calls;
-    let mut chance = SmallRng::seed_from_u64(7);
-    let mut keys = (0u64..).map(|n| format!("{}/{n:010}", calls.prefix)).filter(|key| wanted(key));
-    let (began, mut begun) = (Instant::now(), 0);
+fn run(shared: &Arc<Shared>, filter: fn(&str) -> bool) {
+    let config = &shared.config;
+    let mut rng = SmallRng::seed_from_u64(7);
+    let mut keys = (0u64..).map(|n| format!("{}/{n:010}", config.prefix)).filter(|key| filter(key));
+    let (started, mut issued) = (Instant::now(), 0);
     while !shared.stop.load(Ordering::SeqCst) {
-        // When this call should begin; a late one is counted from then on, or a stall would hide the calls
-        // that it held up (Tene, "How not to measure latency").
-        let due = began + Duration::from_secs(begun) / calls.rate;
+        // Latency counts from the scheduled start, to avoid coordinated omission.
+        let due = started + Duration::from_secs(issued) / config.rate;
         thread::sleep(due.saturating_duration_since(Instant::now()));
         let read = {
-            let mut seen = shared.seen.lock();
-            seen.under_way += 1;
-            let written = &seen.ledger.acknowledged;
-            let reads = begun % 2 == 1 && !written.is_empty();
-            reads.then(|| written[chance.random_range(0..written.len())].clone())
+            let mut stats = shared.stats.lock();
+            stats.in_flight += 1;
+            let written = &stats.write_log.acknowledged;
+            let reads = issued % 2 == 1 && !written.is_empty();
+            reads.then(|| written[rng.random_range(0..written.len())].clone())
         };
         match read {
             Some(key) => get(shared, key, due),
-            None => put(shared, keys.next().expect("the keys do not end"), due),
+            None => put(shared, keys.next().expect("the iterator is infinite"), due),
         }
-        begun += 1;
+        issued += 1;
     }
 }
 
 fn put(shared: &Arc<Shared>, key: String, due: Instant) {
-    let value = value_of(&key, shared.calls.value_bytes);
+    let value = value_of(&key, shared.config.value_bytes);
     let put = Arc::new(shared.client.put(Bytes::from(key.clone()), value, CallOptions::default()));
     let (shared, ready) = (shared.clone(), put.clone());
     put.on_ready(move || {
-        let outcome = ready.take().expect("it is ready");
-        let mut seen = shared.seen.lock();
-        seen.note(due, outcome.as_ref().map(drop).map_err(|error| (&key, error)));
+        let outcome = ready.take().expect("the put is ready");
+        let mut stats = shared.stats.lock();
+        stats.record(due, outcome.as_ref().map(drop).map_err(|error| (&key, error)));
         match outcome {
-            Ok(_) => seen.ledger.acknowledged.push(key),
+            Ok(_) => stats.write_log.acknowledged.push(key),
             Err(error) => {
                 let failed = Failed { key, kind: error.kind(), message: error.to_string() };
-                seen.ledger.failed.push(failed);
+                stats.write_log.failed.push(failed);
             }
         }
     });
@@ -173,21 +172,21 @@ fn get(shared: &Arc<Shared>, key: String, due: Instant) {
     let get = Arc::new(shared.client.get(Bytes::from(key.clone()), CallOptions::default()));
     let (shared, ready) = (shared.clone(), get.clone());
     get.on_ready(move || {
-        let outcome = ready.take().expect("it is ready");
-        let mut seen = shared.seen.lock();
-        seen.note(due, outcome.as_ref().map(drop).map_err(|error| (&key, error)));
+        let outcome = ready.take().expect("the get is ready");
+        let mut stats = shared.stats.lock();
+        stats.record(due, outcome.as_ref().map(drop).map_err(|error| (&key, error)));
         let found = outcome.map(|entry| entry.map(|entry| entry.value));
-        let right = value_of(&key, shared.calls.value_bytes);
-        if found.is_ok_and(|value| value != Some(right)) {
-            seen.phase.failed.push(format!("{key} was not read as it was written"));
+        let expected = value_of(&key, shared.config.value_bytes);
+        if found.is_ok_and(|value| value != Some(expected)) {
+            stats.phase.failed.push(format!("{key}: missing or wrong value"));
         }
     });
 }
 
-impl Seen {
-    fn note(&mut self, due: Instant, outcome: Result<(), (&String, &Error)>) {
-        self.under_way -= 1;
-        self.phase.latencies.note(due.elapsed());
+impl Stats {
+    fn record(&mut self, due: Instant, outcome: Result<(), (&String, &Error)>) {
+        self.in_flight -= 1;
+        self.phase.latencies.record(due.elapsed());
         if let Err((key, error)) = outcome {
             self.phase.failed.push(format!("{key}: {error}"));
         }

@@ -6,17 +6,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cluster::{Seat, Stage, eventually};
+use cluster::{TestEnv, TestNode, eventually};
 use kvcore::api::{Bytes, CallOptions, Client, Op, Settings};
 
 const KEYS: usize = 10_000;
 const IN_FLIGHT: usize = 256;
 const TURN: Duration = Duration::from_millis(250);
 
-/// How long to measure.
+/// The length of a comparison.
 #[derive(Args)]
 pub struct Turns {
-    /// Times that the clusters are started afresh
+    /// Number of runs, each with new clusters
     #[arg(long, default_value_t = 12)]
     starts: usize,
     /// Turns of 0.25 s per start, cluster and workload
@@ -46,12 +46,12 @@ impl Turns {
     /// Measures each workload on the clusters that `start` returns.
     pub fn measure(
         &self,
-        start: impl Fn(&Stage) -> [(Client, Vec<Seat>); 3],
+        start: impl Fn(&TestEnv) -> [(Client, Vec<TestNode>); 3],
     ) -> [(&'static str, Samples); 2] {
         let mut workloads = ["puts", "gets"].map(|name| (name, Samples::default()));
         for _ in 0..self.starts {
-            let stage = Stage::new();
-            let clusters = start(&stage);
+            let env = TestEnv::new();
+            let clusters = start(&env);
             for (name, samples) in &mut workloads {
                 let mut row = [0.0; 3];
                 // The first two turns warm up.
@@ -77,8 +77,8 @@ impl Turns {
 
 /// Calls per second in one turn.
 fn rate<T: Send + 'static>(turn: usize, call: impl Fn(Bytes) -> Op<T>) -> f64 {
-    let (begun, mut calls, mut count) = (Instant::now(), VecDeque::new(), 0);
-    while begun.elapsed() < TURN {
+    let (started, mut calls, mut count) = (Instant::now(), VecDeque::new(), 0);
+    while started.elapsed() < TURN {
         calls.push_back(call(format!("app/{:08}", (turn * KEYS / 4 + count) % KEYS).into()));
         count += 1;
         if calls.len() >= IN_FLIGHT {
@@ -88,29 +88,28 @@ fn rate<T: Send + 'static>(turn: usize, call: impl Fn(Bytes) -> Op<T>) -> f64 {
     for call in calls {
         call.wait().unwrap();
     }
-    count as f64 / begun.elapsed().as_secs_f64()
+    count as f64 / started.elapsed().as_secs_f64()
 }
 
 /// Starts three nodes, and waits until their leaders are spread evenly.
 pub fn start(
-    stage: &Stage,
+    env: &TestEnv,
     name: &str,
     program: &Path,
     flags: &[&str],
     settings: &Settings,
-) -> (Client, Vec<Seat>) {
-    let mut nodes = Vec::<Seat>::new();
+) -> (Client, Vec<TestNode>) {
+    let mut nodes = Vec::<TestNode>::new();
     for nth in 0..3 {
         let join = nodes.first().map(|first| format!("--join={}", first.address));
-        let mut node = stage
-            .seat(&format!("{name}-{nth}"))
-            .with(&[flags, join.as_deref().as_slice()].concat());
+        let mut node =
+            env.node(&format!("{name}-{nth}")).with(&[flags, join.as_deref().as_slice()].concat());
         node.program = program.into();
         node.start();
         nodes.push(node);
     }
     let client = settings.connect(&nodes[0].address).wait().unwrap();
-    eventually(Duration::from_secs(60), "even leaders", || {
+    eventually(Duration::from_secs(60), "balanced leaders", || {
         let ring = client.ring().wait().unwrap();
         ring.nodes.iter().all(|node| (2..=3).contains(&node.leaders)).then_some(()).ok_or("uneven")
     });

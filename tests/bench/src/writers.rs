@@ -1,117 +1,131 @@
 //! Writers that keep many writes in flight and record their latency.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster::{Failed, Ledger, value_of};
+use cluster::{WriteLog, value_of};
 use kvcore::api::{CallOptions, Client, Error};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use crate::latency::Latencies;
 
-/// How fast to write.
+/// A closed-loop concurrency or an open-loop rate.
 #[derive(Clone, Copy, Debug)]
-pub enum Pace {
-    /// So many writes are always under way.
-    UnderWay(usize),
-    /// So many begin every second, whether or not those before have ended.
-    Every(u32),
+pub enum LoadMode {
+    /// This many writes are always in flight.
+    InFlight(usize),
+    /// Writes started per second.
+    Rate(u32),
 }
 
-/// What is written: each value is random, so that it cannot be compressed.
+/// A write load with random, incompressible values.
 #[derive(Clone, Debug)]
 pub struct Writers {
-    /// What every key begins with.
+    /// The key prefix.
     pub prefix: String,
-    /// How many keys there are; they are written in random order, over and over.
+    /// The number of keys, which are overwritten in random order.
     pub keys: u64,
-    /// Bytes of each value.
+    /// The value size.
     pub value_bytes: usize,
-    /// How fast.
-    pub pace: Pace,
+    /// The concurrency or rate.
+    pub mode: LoadMode,
 }
 
-/// A load that runs beside what is measured.
-pub struct Running {
+/// A background write load.
+pub struct RunningWriters {
     stop: Arc<AtomicBool>,
-    thread: JoinHandle<Written>,
+    thread: JoinHandle<WriteStats>,
 }
 
-/// What a load came to.
+/// The results of a write load.
 #[derive(Default)]
-pub struct Written {
+pub struct WriteStats {
     /// Writes that were acknowledged.
     pub acknowledged: u64,
     /// Writes that failed.
     pub failed: u64,
-    /// How long the acknowledged ones took.
+    /// The error of the first failed write.
+    pub first_error: Option<String>,
+    /// Acknowledged writes only.
     pub latencies: Latencies,
-    /// How long all of it took.
-    pub took: Duration,
-    /// What became of each key, if each was written once.
-    pub ledger: Ledger,
+    /// The total duration.
+    pub elapsed: Duration,
+    /// The acknowledged keys. Set only by [`Writers::fill_verifiable`].
+    pub write_log: WriteLog,
 }
 
-impl Running {
-    /// Ends the load; what it came to.
+impl WriteStats {
+    /// Panics if a write failed. For set-up writes, without which a measurement is invalid.
+    pub fn expect_success(self) -> WriteStats {
+        assert_eq!(self.first_error, None, "{} set-up writes failed", self.failed);
+        self
+    }
+}
+
+impl RunningWriters {
+    /// Stops the load and returns its results.
     ///
     /// # Panics
-    /// If the load did.
-    pub fn stop(self) -> Written {
+    /// If the load thread panicked.
+    pub fn stop(self) -> WriteStats {
         self.stop.store(true, Ordering::SeqCst);
-        self.thread.join().expect("the load ends")
+        self.thread.join().expect("the load thread panicked")
     }
 }
 
 impl Writers {
-    /// Writes that many times.
-    pub fn write(&self, client: &Client, count: u64) -> Written {
+    /// A closed-loop load on as many keys as hold `mib` MiB of values.
+    pub fn with_size(prefix: &str, mib: u64, value_bytes: usize, in_flight: usize) -> Writers {
+        let keys = (mib << 20) / value_bytes as u64;
+        Writers { prefix: prefix.into(), keys, value_bytes, mode: LoadMode::InFlight(in_flight) }
+    }
+
+    /// Makes `count` writes.
+    pub fn write(&self, client: &Client, count: u64) -> WriteStats {
         self.run(client, Some(count), &AtomicBool::new(false))
     }
 
-    /// Writes every key once, in order.
-    pub fn fill(&self, client: &Client) -> Written {
-        let next = AtomicU64::new(0);
-        let next = |chance: &mut SmallRng| self.noise(next.fetch_add(1, Ordering::SeqCst), chance);
-        self.drive(client, Some(self.keys), &AtomicBool::new(false), next, false)
+    /// Writes every key once, in order. Panics if a write fails.
+    pub fn fill(&self, client: &Client) -> WriteStats {
+        let pair = |nth, rng: &mut SmallRng| self.random_pair(nth, rng);
+        self.drive(client, Some(self.keys), &AtomicBool::new(false), pair, false).expect_success()
     }
 
-    /// The same with values that follow from their keys, so that they can be checked.
-    pub fn fill_once(&self, client: &Client) -> Written {
-        let next = AtomicU64::new(0);
-        let next = |_: &mut SmallRng| {
-            let key = self.key(next.fetch_add(1, Ordering::SeqCst));
+    /// Like [`fill`](Self::fill), but derives values from their keys, so that they can be verified.
+    pub fn fill_verifiable(&self, client: &Client) -> WriteStats {
+        let pair = |nth, _: &mut SmallRng| {
+            let key = self.key(nth);
             let value = value_of(&key, self.value_bytes);
             (key, value)
         };
-        self.drive(client, Some(self.keys), &AtomicBool::new(false), next, true)
+        self.drive(client, Some(self.keys), &AtomicBool::new(false), pair, true).expect_success()
     }
 
-    /// Writes until it is stopped.
-    pub fn start(&self, client: &Client) -> Running {
+    /// Writes in the background until stopped.
+    pub fn start(&self, client: &Client) -> RunningWriters {
         let stop = Arc::new(AtomicBool::new(false));
         let (this, client, stopped) = (self.clone(), client.clone(), stop.clone());
         let thread = thread::spawn(move || this.run(&client, None, &stopped));
-        Running { stop, thread }
+        RunningWriters { stop, thread }
     }
 
-    fn run(&self, client: &Client, count: Option<u64>, stop: &AtomicBool) -> Written {
-        let next = |chance: &mut SmallRng| self.noise(chance.random_range(0..self.keys), chance);
-        self.drive(client, count, stop, next, false)
+    fn run(&self, client: &Client, count: Option<u64>, stop: &AtomicBool) -> WriteStats {
+        let pair = |_, rng: &mut SmallRng| self.random_pair(rng.random_range(0..self.keys), rng);
+        self.drive(client, count, stop, pair, false)
     }
 
     fn key(&self, nth: u64) -> String {
         format!("{}{nth:012}", self.prefix)
     }
 
-    fn noise(&self, nth: u64, chance: &mut SmallRng) -> (String, Bytes) {
+    fn random_pair(&self, nth: u64, rng: &mut SmallRng) -> (String, Bytes) {
         let mut value = vec![0; self.value_bytes];
-        chance.fill_bytes(&mut value);
+        rng.fill_bytes(&mut value);
         (self.key(nth), value.into())
     }
 
@@ -120,63 +134,62 @@ impl Writers {
         client: &Client,
         count: Option<u64>,
         stop: &AtomicBool,
-        mut next: impl FnMut(&mut SmallRng) -> (String, Bytes),
-        kept: bool,
-    ) -> Written {
-        let most = match self.pace {
-            Pace::UnderWay(most) => most,
-            Pace::Every(_) => 4096,
+        nth_pair: impl Fn(u64, &mut SmallRng) -> (String, Bytes),
+        log_keys: bool,
+    ) -> WriteStats {
+        let max_in_flight = match self.mode {
+            LoadMode::InFlight(max_in_flight) => max_in_flight,
+            LoadMode::Rate(_) => 4096,
         };
-        let (tell, told) = sync_channel(most);
-        let ledger = Ledger { value_bytes: self.value_bytes, ..Ledger::default() };
-        let mut written = Written { ledger, ..Written::default() };
-        let mut chance = SmallRng::seed_from_u64(7);
-        let began = Instant::now();
-        let mut under_way = 0;
-        let mut begun = 0;
-        let mut note = |(key, outcome, took): (String, Result<(), Error>, Duration)| match outcome {
-            Ok(()) => {
-                written.acknowledged += 1;
-                written.latencies.note(took);
-                written.ledger.acknowledged.extend(Some(key).filter(|_| kept));
-            }
-            Err(error) => {
-                written.failed += 1;
-                let failed = Failed { key, kind: error.kind(), message: error.to_string() };
-                written.ledger.failed.extend(Some(failed).filter(|_| kept));
-            }
-        };
-        while count.is_none_or(|count| begun < count) && !stop.load(Ordering::SeqCst) {
-            // When this write should begin; a late one is counted from then on, or a stall would hide
-            // the writes that it held up (Tene, "How not to measure latency").
-            let due = match self.pace {
-                Pace::UnderWay(_) => Instant::now(),
-                Pace::Every(rate) => began + Duration::from_secs(begun) / rate,
+        let (sender, receiver) = sync_channel(max_in_flight);
+        let write_log = WriteLog { value_bytes: self.value_bytes, ..WriteLog::default() };
+        let mut written = WriteStats { write_log, ..WriteStats::default() };
+        let mut rng = SmallRng::seed_from_u64(7);
+        let started = Instant::now();
+        let mut in_flight = 0;
+        let mut issued = 0;
+        let mut record =
+            |(key, outcome, elapsed): (String, Result<(), Error>, Duration)| match outcome {
+                Ok(()) => {
+                    written.acknowledged += 1;
+                    written.latencies.record(elapsed);
+                    written.write_log.acknowledged.extend(Some(key).filter(|_| log_keys));
+                }
+                Err(error) => {
+                    written.failed += 1;
+                    written.first_error.get_or_insert_with(|| format!("{key}: {error}"));
+                }
+            };
+        while count.is_none_or(|count| issued < count) && !stop.load(Ordering::SeqCst) {
+            // Latency counts from the scheduled start, to avoid coordinated omission.
+            let due = match self.mode {
+                LoadMode::InFlight(_) => Instant::now(),
+                LoadMode::Rate(rate) => started + Duration::from_secs(issued) / rate,
             };
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            while under_way >= most {
-                note(told.recv().expect("the channel is open"));
-                under_way -= 1;
+            while in_flight >= max_in_flight {
+                record(receiver.recv().expect("the channel is open"));
+                in_flight -= 1;
             }
-            while let Ok(outcome) = told.try_recv() {
-                note(outcome);
-                under_way -= 1;
+            while let Ok(outcome) = receiver.try_recv() {
+                record(outcome);
+                in_flight -= 1;
             }
-            let (key, value) = next(&mut chance);
+            let (key, value) = nth_pair(issued, &mut rng);
             let put = Arc::new(client.put(key.clone().into(), value, options()));
-            let (tell, ready) = (tell.clone(), put.clone());
+            let (sender, ready) = (sender.clone(), put.clone());
             put.on_ready(move || {
-                let outcome = ready.take().expect("it is ready").map(drop);
-                // There is room for as many as are under way.
-                tell.try_send((key, outcome, due.elapsed())).ok();
+                let outcome = ready.take().expect("the put is ready").map(drop);
+                // The channel has capacity for all writes in flight.
+                sender.try_send((key, outcome, due.elapsed())).ok();
             });
-            begun += 1;
-            under_way += 1;
+            issued += 1;
+            in_flight += 1;
         }
-        for _ in 0..under_way {
-            note(told.recv().expect("the channel is open"));
+        for _ in 0..in_flight {
+            record(receiver.recv().expect("the channel is open"));
         }
-        written.took = began.elapsed();
+        written.elapsed = started.elapsed();
         written
     }
 }

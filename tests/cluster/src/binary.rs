@@ -23,7 +23,7 @@ pub fn older() -> Option<PathBuf> {
 }
 
 fn build() -> PathBuf {
-    // Cargo says by itself where it put the program: no guess about target directories and profiles.
+    // Cargo reports the binary's path, whatever the target directory and profile.
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
     cargo.args(["build", "-p", "distkv-standalone", "--bin", "distkv", "--message-format=json"]);

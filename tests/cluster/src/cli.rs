@@ -9,18 +9,18 @@ use std::time::Duration;
 use crate::binary::binary;
 use crate::wait::eventually;
 
-/// How a command ended, and what it said.
+/// The exit code and output of a command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct Output {
     /// Its exit code.
     pub code: Option<i32>,
-    /// What it wrote to stdout.
+    /// Its standard output.
     pub stdout: String,
-    /// What it wrote to stderr.
+    /// Its standard error.
     pub stderr: String,
 }
 
-impl Ran {
+impl Output {
     /// Checks that this is a usage error: exit code 2, nothing on stdout, and `word` in the message.
     ///
     /// # Panics
@@ -31,21 +31,21 @@ impl Ran {
         assert!(self.stderr.contains(word), "expected {word} in: {}", self.stderr);
     }
 
-    /// What it wrote to stdout, if it succeeded.
+    /// Asserts success and returns stdout.
     ///
     /// # Panics
-    /// If it did not.
+    /// If the command failed.
     #[track_caller]
     pub fn ok(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.stdout
     }
 
-    /// Checks that it was refused: exit code 1, nothing on stdout, the kind, and a message with each
+    /// Checks that the command failed: exit code 1, nothing on stdout, this error kind, and a message with each
     /// of these words.
     ///
     /// # Panics
-    /// If it was not.
+    /// If the output differs.
     #[track_caller]
     pub fn assert_refused(&self, kind: &str, words: &[&str]) {
         assert_eq!((self.code, self.stdout.as_str()), (Some(1), ""), "{self:?}");
@@ -61,7 +61,7 @@ impl Ran {
 /// # Panics
 /// If it cannot be run, or does not end.
 #[track_caller]
-pub fn distkv(arguments: &[&str]) -> Ran {
+pub fn distkv(arguments: &[&str]) -> Output {
     distkv_with(arguments, Vec::new())
 }
 
@@ -70,8 +70,8 @@ pub fn distkv(arguments: &[&str]) -> Ran {
 /// # Panics
 /// If it cannot be run, or does not end.
 #[track_caller]
-pub fn distkv_with(arguments: &[&str], stdin: Vec<u8>) -> Ran {
-    Running::begin(arguments).finish(stdin)
+pub fn distkv_with(arguments: &[&str], stdin: Vec<u8>) -> Output {
+    Running::spawn(arguments).finish(stdin)
 }
 
 /// The lines that a running command prints.
@@ -88,7 +88,7 @@ impl Lines {
     }
 }
 
-/// A command under way, which does not outlive its test.
+/// A running command, killed when dropped.
 pub struct Running {
     child: Child,
     line: String,
@@ -100,7 +100,7 @@ impl Running {
     /// # Panics
     /// If it cannot be run.
     #[track_caller]
-    pub fn begin(arguments: &[&str]) -> Running {
+    pub fn spawn(arguments: &[&str]) -> Running {
         let child = Command::new(binary())
             .args(arguments)
             .env_remove("DISTKV_ENDPOINTS")
@@ -112,13 +112,13 @@ impl Running {
         Running { child, line: format!("{arguments:?}") }
     }
 
-    /// Its stdout, which [`finish`](Running::finish) then knows nothing of.
+    /// Takes its stdout, which [`finish`](Running::finish) then omits.
     ///
     /// # Panics
     /// If it was taken before.
     #[track_caller]
     pub fn stdout(&mut self) -> ChildStdout {
-        self.child.stdout.take().expect("its stdout is there")
+        self.child.stdout.take().expect("stdout was not taken")
     }
 
     /// Takes its stdout, to be read line by line.
@@ -145,35 +145,41 @@ impl Running {
         assert!(sent.unwrap().success(), "cannot send SIG{name} to {}", self.line);
     }
 
-    /// Gives it this on its stdin, and waits until it ends.
+    /// Closes its stdin and waits for it to exit.
+    #[track_caller]
+    pub fn wait(self) -> Output {
+        self.finish(Vec::new())
+    }
+
+    /// Writes `stdin` to the command and waits for it to exit.
     ///
     /// # Panics
     /// If it does not end.
     #[track_caller]
-    pub fn finish(mut self, stdin: Vec<u8>) -> Ran {
+    pub fn finish(mut self, stdin: Vec<u8>) -> Output {
         let mut pipe = self.child.stdin.take().unwrap();
-        // A program that does not read to the end closes its side, and that is its right.
+        // The command may close stdin early.
         let feed = thread::spawn(move || drop(pipe.write_all(&stdin)));
         let stdout = self.child.stdout.take().map(read);
         let stderr = read(self.child.stderr.take().unwrap());
-        // Every client command has a timeout of its own, so this one is for defects.
+        // Every client command has its own timeout, so this one only catches hangs.
         let status = eventually(Duration::from_secs(60), &format!("{} to end", self.line), || {
             self.child.try_wait().unwrap().ok_or("it is still running")
         });
         feed.join().unwrap();
         let stdout = stdout.map(|stdout| stdout.join().unwrap()).unwrap_or_default();
-        Ran { code: status.code(), stdout, stderr: stderr.join().unwrap() }
+        Output { code: status.code(), stdout, stderr: stderr.join().unwrap() }
     }
 
-    /// Ends it by SIGKILL.
+    /// Kills it with SIGKILL.
     ///
     /// # Panics
-    /// If it has ended by itself.
+    /// If it has already exited.
     #[track_caller]
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         let status = self.child.wait().unwrap();
-        assert_eq!(status.code(), None, "{} had ended by itself: {status}", self.line);
+        assert_eq!(status.code(), None, "{} had already exited: {status}", self.line);
     }
 }
 

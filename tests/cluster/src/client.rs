@@ -5,26 +5,25 @@ use std::time::Duration;
 use kvcore::api::{Client, ClientOptions};
 use kvcore::types::Token;
 
-/// A thin client that tries for half a minute: for whoever asks once.
+/// A thin client that retries for 30 s.
 ///
 /// # Panics
-/// If nobody answers for so long.
+/// If it cannot connect in that time.
 #[track_caller]
-pub fn patient(endpoints: &str) -> Client {
-    trying_for(Duration::from_secs(30), endpoints).unwrap()
+pub fn retrying_client(endpoints: &str) -> Client {
+    connect_with_timeout(Duration::from_secs(30), endpoints).unwrap()
 }
 
-/// A thin client that tries for no more than 2 s, so that whoever asks again asks again soon.
+/// A thin client with a 2 s timeout, for polling.
 ///
 /// # Errors
 /// Those of [`Client::connect`].
 pub fn connect(endpoints: &str) -> kvcore::api::Result<Client> {
-    trying_for(Duration::from_secs(2), endpoints)
+    connect_with_timeout(Duration::from_secs(2), endpoints)
 }
 
-fn trying_for(patience: Duration, endpoints: &str) -> kvcore::api::Result<Client> {
-    let options =
-        ClientOptions { timeout: patience, connect_timeout: patience, ..ClientOptions::default() };
+fn connect_with_timeout(timeout: Duration, endpoints: &str) -> kvcore::api::Result<Client> {
+    let options = ClientOptions { timeout, connect_timeout: timeout, ..ClientOptions::default() };
     connect_with(endpoints, options)
 }
 

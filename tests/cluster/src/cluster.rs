@@ -4,54 +4,55 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use kvcore::api::{Node, NodeConfig};
+use kvcore::api::{Client, ClientOptions, Node, NodeConfig};
 
-use crate::environment::Stage;
-use crate::node::Seat;
-use crate::process::signal;
+use crate::cli::{Output, Running};
+use crate::client::{connect_with, retrying_client};
+use crate::environment::TestEnv;
+use crate::node::TestNode;
+use crate::process::{Ready, signal};
 use crate::wait::eventually;
 
 /// A few nodes in one cluster.
 pub struct Cluster {
-    /// Where each of them sits; the first one founded the cluster.
-    pub seats: Vec<Seat>,
+    /// The nodes. The first one bootstrapped the cluster.
+    pub nodes: Vec<TestNode>,
 }
 
 impl Cluster {
-    /// Starts `nodes` nodes: one founds the cluster, the others join it, all with these flags. Waits
+    /// Starts `count` nodes with these flags: one bootstraps the cluster and the others join. Waits
     /// until all are members and every partition has its replicas.
     ///
     /// # Panics
-    /// If that does not happen in time.
+    /// On timeout.
     #[track_caller]
-    pub fn of(stage: &Stage, nodes: usize, flags: &[&str]) -> Cluster {
-        let seats = (0..nodes).map(|nth| stage.seat(&format!("node-{nth}")));
-        Cluster::found(seats.collect(), flags)
+    pub fn of(env: &TestEnv, count: usize, flags: &[&str]) -> Cluster {
+        Cluster::bootstrap(env.nodes(count).collect(), flags)
     }
 
-    /// The same on seats that are there, the first of which founds the cluster.
+    /// Like [`of`](Cluster::of), with the given nodes.
     ///
     /// # Panics
-    /// If that does not happen in time.
+    /// On timeout.
     #[track_caller]
-    pub fn found(seats: Vec<Seat>, flags: &[&str]) -> Cluster {
-        let mut cluster = Cluster { seats };
-        let (founder, others) = cluster.seats.split_first_mut().expect("a cluster has a node");
-        founder.set(flags);
-        founder.start();
-        let join = format!("--join={}", founder.address);
-        for seat in &mut *others {
-            seat.set(&[flags, &[join.as_str()]].concat());
-            seat.begin();
+    pub fn bootstrap(nodes: Vec<TestNode>, flags: &[&str]) -> Cluster {
+        let mut cluster = Cluster { nodes };
+        let (seed, others) = cluster.nodes.split_first_mut().expect("a cluster has a node");
+        seed.set_flags(flags);
+        seed.start();
+        let join = format!("--join={}", seed.address);
+        for node in &mut *others {
+            node.set_flags(&[flags, &[join.as_str()]].concat());
+            node.spawn();
         }
-        for seat in others {
-            seat.finish();
+        for node in others {
+            node.wait_ready();
         }
         cluster.wait_settled();
         cluster
     }
 
-    /// One more member, in this process: what its clients ask of partitions that others lead, it passes on.
+    /// Starts a member in this process. It forwards its clients' requests to the leaders.
     ///
     /// # Panics
     /// If it does not start.
@@ -62,59 +63,102 @@ impl Cluster {
         Node::start(NodeConfig { join, data_dir, ..NodeConfig::default() }).wait().unwrap()
     }
 
-    /// The addresses of all seats, for a client.
+    /// The addresses of all nodes, comma-separated.
     pub fn endpoints(&self) -> String {
-        let addresses: Vec<_> = self.seats.iter().map(|seat| seat.address.as_str()).collect();
+        let addresses: Vec<_> = self.nodes.iter().map(|node| node.address.as_str()).collect();
         addresses.join(",")
     }
 
-    /// The addresses of those with a process.
+    /// The addresses of the nodes that have a process.
     pub fn live_endpoints(&self) -> String {
-        self.live().map(|seat| seat.address.as_str()).collect::<Vec<_>>().join(",")
+        self.live().map(|node| node.address.as_str()).collect::<Vec<_>>().join(",")
     }
 
-    /// Ends all processes at once by SIGKILL, as when the power goes.
+    /// The `--endpoints` flag with the addresses of all nodes.
+    pub fn endpoints_flag(&self) -> String {
+        format!("--endpoints={}", self.endpoints())
+    }
+
+    /// A [`retrying_client`] with the addresses of all nodes.
+    #[track_caller]
+    pub fn client(&self) -> Client {
+        retrying_client(&self.endpoints())
+    }
+
+    /// A [`retrying_client`] with the addresses of the nodes that have a process.
+    #[track_caller]
+    pub fn live_client(&self) -> Client {
+        retrying_client(&self.live_endpoints())
+    }
+
+    /// A thin client with the default timeouts.
+    ///
+    /// # Panics
+    /// If it cannot connect.
+    #[track_caller]
+    pub fn default_client(&self) -> Client {
+        connect_with(&self.endpoints(), ClientOptions::default()).unwrap()
+    }
+
+    /// Starts a CLI command against this cluster, with a 30 s timeout.
+    #[track_caller]
+    pub fn spawn_cli(&self, arguments: &[&str]) -> Running {
+        Running::spawn(&[arguments, &["--timeout=30", "--endpoints", &self.endpoints()]].concat())
+    }
+
+    /// Like [`spawn_cli`](Self::spawn_cli), but waits for the command to exit.
+    #[track_caller]
+    pub fn cli(&self, arguments: &[&str]) -> Output {
+        self.spawn_cli(arguments).wait()
+    }
+
+    /// Each node's last `ready` line.
+    pub fn identities(&self) -> Vec<Ready> {
+        self.nodes.iter().map(|node| node.ready().clone()).collect()
+    }
+
+    /// Kills all processes at once with SIGKILL.
     ///
     /// # Panics
     /// If one of them is gone already.
     #[track_caller]
     pub fn kill_all(&mut self) {
-        let processes: Vec<_> = self.seats.iter().filter_map(Seat::running).collect();
+        let processes: Vec<_> = self.nodes.iter().filter_map(TestNode::running).collect();
         signal(&processes, "KILL");
-        self.seats.iter_mut().filter(|seat| seat.is_taken()).for_each(Seat::reap);
+        self.nodes.iter_mut().filter(|node| node.has_process()).for_each(TestNode::reap);
     }
 
-    /// Takes the power from all at once: their processes end by SIGKILL, and what was not synced is gone.
+    /// Kills all nodes at once and discards their unsynced writes.
     ///
     /// # Panics
-    /// If one of them is gone already, or on no power supply of its own.
+    /// If a process is already gone, or a node has no faulty disk.
     #[track_caller]
     pub fn lose_power(&mut self) {
         self.kill_all();
-        self.seats.iter_mut().for_each(Seat::lose_power);
+        self.nodes.iter_mut().for_each(TestNode::lose_power);
     }
 
-    /// Starts all seats together, because none can be ready without a majority.
+    /// Starts all nodes together, because none can be ready without a majority.
     ///
     /// # Panics
     /// If one does not become ready in time.
     #[track_caller]
     pub fn start_all(&mut self) {
-        self.seats.iter_mut().for_each(Seat::begin);
-        for seat in &mut self.seats {
-            seat.finish();
+        self.nodes.iter_mut().for_each(TestNode::spawn);
+        for node in &mut self.nodes {
+            node.wait_ready();
         }
     }
 
-    /// The replicas of a node, by group; it is restarted for that.
+    /// Stops a node, lists its replicas by group, and restarts it.
     ///
     /// # Panics
-    /// If it does not end or start, or cannot be looked at.
+    /// If a step fails.
     #[track_caller]
-    pub fn replicas_of(&mut self, seat: usize) -> BTreeMap<String, u64> {
-        self.seats[seat].ask_to_end("TERM");
-        let replicas = self.seats[seat].replicas();
-        self.seats[seat].start();
+    pub fn replicas_of(&mut self, node: usize) -> BTreeMap<String, u64> {
+        self.nodes[node].stop("TERM");
+        let replicas = self.nodes[node].replicas();
+        self.nodes[node].start();
         self.wait_settled();
         replicas
     }
@@ -123,25 +167,25 @@ impl Cluster {
     /// partition with a leader and all the replicas that it can have.
     ///
     /// # Panics
-    /// If that does not happen in time.
+    /// On timeout.
     #[track_caller]
     pub fn wait_settled(&self) {
         eventually(Duration::from_secs(45), "the cluster to settle", || {
-            let nodes = self.live().count();
-            self.live().try_for_each(|seat| settled(seat, nodes))
+            let count = self.live().count();
+            self.live().try_for_each(|node| settled(node, count))
         });
     }
 }
 
-pub(crate) fn settled(seat: &Seat, nodes: usize) -> Result<(), String> {
-    let status = seat.status()?;
+pub(crate) fn settled(node: &TestNode, count: usize) -> Result<(), String> {
+    let status = node.status()?;
     if status.leaderless + status.moves + status.under_replicated > 0 {
-        return Err(format!("{}: {status:?}", seat.label));
+        return Err(format!("{}: {status:?}", node.label));
     }
-    let members = seat.members()?;
+    let members = node.members()?;
     let up = members.iter().filter(|member| member.state == "up").count();
-    if up != nodes {
-        return Err(format!("{} sees {up} of {nodes} up: {members:?}", seat.label));
+    if up != count {
+        return Err(format!("{} sees {up} of {count} up: {members:?}", node.label));
     }
     Ok(())
 }

@@ -5,20 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvcore::api::{Bytes, Consistency, Entry, Limits, NodeId, PartitionId, Result};
-use kvcore::client::{Client, Way};
+use kvcore::client::{Client, RoutingMode};
 use kvcore::rpc::message::{Route, Routes};
 use kvcore::rpc::{Certificates, Identity, Peer, Pool, Security};
-use kvcore::types::{Clock, Entropy, Freshness, Seam};
+use kvcore::types::{Clock, Entropy, Environment, Freshness};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::reader::{PATIENCE, Reader};
+use crate::reader::{READ_TIMEOUT, Reader};
 use crate::tls::credentials;
 
-/// How long the answer to a question for routes may take.
-const ROUTES: Duration = Duration::from_secs(2);
+const ROUTES_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A link to one node. What is read over it comes from that node's own replicas, which make sure that it is as new as what
-/// the leader has; only where it has none does the node ask another one.
+/// A connection to one node. Reads are linearizable and served by its own replicas; they are forwarded only for
+/// partitions that it does not hold.
 pub struct Direct {
     runtime: Runtime,
     pool: Pool,
@@ -27,35 +26,35 @@ pub struct Direct {
 }
 
 /// The real clocks and randomness.
-pub fn system_seam() -> Seam {
-    Seam { clock: Arc::new(System(Instant::now())), entropy: Arc::new(Random) }
+pub fn system_env() -> Environment {
+    Environment { clock: Arc::new(System(Instant::now())), entropy: Arc::new(Random) }
 }
 
 impl Direct {
-    /// To the node at that address, which is dialled with the first question.
+    /// Connects to `address` on the first request.
     pub fn to(address: &str) -> Direct {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let seam = system_seam();
+        let env = system_env();
         let limits = Limits::default();
         let tls = runtime.block_on(Certificates::load(&credentials(address).tls, None)).unwrap();
-        let (inside, security) = (runtime.enter(), Security { tls, ..Security::default() });
-        let pool = Pool::with_security(Identity::default(), None, &limits, seam.clone(), security);
-        drop(inside);
+        let (guard, security) = (runtime.enter(), Security { tls, ..Security::default() });
+        let pool = Pool::with_security(Identity::default(), None, &limits, env.clone(), security);
+        drop(guard);
         let peer = pool.address_peer(address);
-        let client = Client::new(Way::Here(peer.clone()), limits, seam);
+        let client = Client::new(RoutingMode::Here(peer.clone()), limits, env);
         Direct { runtime, pool, peer, client }
     }
 
-    /// Who holds and leads each partition, according to the node.
+    /// The node's view of each partition's replicas and leader.
     ///
     /// # Errors
-    /// Those of the call.
+    /// If the call fails.
     pub fn routes(&self) -> Result<Routes> {
-        self.runtime.block_on(self.peer.call(Route {}.into(), ROUTES))?.try_into()
+        self.runtime.block_on(self.peer.call(Route {}.into(), ROUTES_TIMEOUT))?.try_into()
     }
 
-    /// The partitions that the node, which has this id, says it leads itself.
-    pub(crate) fn led(&self, node: NodeId) -> Result<BTreeSet<PartitionId>> {
+    /// The partitions that this node reports leading, given its id.
+    pub(crate) fn led_partitions(&self, node: NodeId) -> Result<BTreeSet<PartitionId>> {
         let routes = self.routes()?;
         let leaves = routes.leaves.iter().map(|leaf| (leaf.partition as u16, leaf.leader));
         let mut leaders: BTreeMap<_, _> = (0..).zip(routes.leaders).chain(leaves).collect();
@@ -75,7 +74,7 @@ impl Reader for Direct {
         let freshness = Freshness { consistency: Consistency::Linearizable, nearest: true };
         let get = |key| {
             let client = self.client.clone();
-            self.runtime.spawn(async move { client.get(key, freshness, PATIENCE).await })
+            self.runtime.spawn(async move { client.get(key, freshness, READ_TIMEOUT).await })
         };
         let gets: Vec<_> = keys.into_iter().map(get).collect();
         let found = gets.into_iter().map(|get| self.runtime.block_on(get).unwrap());

@@ -7,48 +7,53 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
 
-use crate::node::Seat;
+use crate::node::TestNode;
 
-/// Stories that may run at once in one test program: each may have four nodes.
-const STORIES: usize = 3;
+/// Tests that may run at once in one test binary. Each may have four nodes.
+const MAX_CONCURRENT: usize = 3;
 
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static ENDED: Condvar = Condvar::new();
 
-/// A scratch directory, and the permit to run a story. Drop it last: declare it first.
-pub struct Stage {
+/// A scratch directory and a permit to run a test. Declare it first, so that it is dropped last.
+pub struct TestEnv {
     scratch: TempDir,
     _permit: Permit,
 }
 
-impl Stage {
-    /// Waits until there is room for one more story.
+impl TestEnv {
+    /// Waits for a permit.
     ///
     /// # Panics
-    /// If there can be no scratch directory.
-    #[expect(clippy::new_without_default, reason = "it waits: nothing to do by the way")]
-    pub fn new() -> Stage {
+    /// If the scratch directory cannot be created.
+    #[expect(clippy::new_without_default, reason = "it blocks")]
+    pub fn new() -> TestEnv {
         let permit = Permit::wait(1);
-        Stage { scratch: tempfile::tempdir().unwrap(), _permit: permit }
+        TestEnv { scratch: tempfile::tempdir().unwrap(), _permit: permit }
     }
 
     /// Waits until no other cluster of this test program runs: for a test that needs the whole machine.
     ///
     /// # Panics
-    /// If there can be no scratch directory.
-    pub fn exclusive() -> Stage {
-        let permit = Permit::wait(STORIES);
-        Stage { scratch: tempfile::tempdir().unwrap(), _permit: permit }
+    /// If the scratch directory cannot be created.
+    pub fn exclusive() -> TestEnv {
+        let permit = Permit::wait(MAX_CONCURRENT);
+        TestEnv { scratch: tempfile::tempdir().unwrap(), _permit: permit }
     }
 
-    /// A directory for this story alone.
+    /// The scratch directory.
     pub fn path(&self) -> &Path {
         self.scratch.path()
     }
 
-    /// A seat with a directory and an address of its own, on which nobody sits yet.
-    pub fn seat(&self, label: &str) -> Seat {
-        Seat::new(label, self.path(), unused_address())
+    /// Unstarted nodes labelled `node-0`, `node-1` and so on.
+    pub fn nodes(&self, count: usize) -> impl Iterator<Item = TestNode> {
+        (0..count).map(move |nth| self.node(&format!("node-{nth}")))
+    }
+
+    /// An unstarted node with its own directory and address.
+    pub fn node(&self, label: &str) -> TestNode {
+        TestNode::new(label, self.path(), unused_address())
     }
 }
 
@@ -57,7 +62,7 @@ struct Permit(usize);
 impl Permit {
     fn wait(count: usize) -> Permit {
         let mut running = RUNNING.lock();
-        while *running + count > STORIES {
+        while *running + count > MAX_CONCURRENT {
             ENDED.wait(&mut running);
         }
         *running += count;
@@ -72,13 +77,12 @@ impl Drop for Permit {
     }
 }
 
-/// An address on which nobody listens, and that is given out only once.
+/// A free address that is returned only once.
 ///
-/// It is outside of the range from which the operating system takes ports for outgoing connections:
-/// a killed node's address must still be free when it comes back, though others dialled it meanwhile.
+/// The port is outside the ephemeral range, so that outgoing connections cannot take it while its node is down.
 ///
 /// # Panics
-/// If there is none.
+/// If no port is free.
 pub fn unused_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     for _ in 0..10_000 {

@@ -1,16 +1,16 @@
 //! Harness for cluster tests with real processes, sockets and disks.
 //!
-//! A test takes a [`Stage`]: a scratch directory and a permit that limits concurrent clusters. A [`Seat`] is a
+//! A test takes a [`TestEnv`]: a scratch directory and a permit that limits concurrent clusters. A [`TestNode`] is a
 //! test node whose directory, address and flags survive restarts. Starting it runs `distkv` and waits for the
 //! `ready` line; killing it sends SIGKILL. A [`Cluster`] groups test nodes and changes membership through the
-//! public API. [`Cluster::wait_even`] waits until replicas and leaders are balanced.
+//! public API. [`Cluster::wait_balanced`] waits until replicas and leaders are balanced.
 //!
 //! Workloads: a [`Load`] writes from several threads and records acknowledged writes, which must survive, in a
-//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads, and an [`Application`]
-//! all other operations. [`storm`] and [`Scanners`] overload a node with writes and scans.
+//! [`WriteLog`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads, and an [`Application`]
+//! all other operations. [`write_burst`] and [`Scanners`] overload a node with writes and scans.
 //!
-//! Faults: [`Power`] (power loss, disk errors), [`Volume`] (full disk), [`Network`] (network partitions),
-//! [`Calendar`] (wall clock skew) and [`Proxy`] (lost responses).
+//! Faults: [`FaultyDisk`] (power loss, disk errors), [`Volume`] (full disk), [`Network`] (network partitions),
+//! [`FakeClock`] (wall clock skew) and [`Proxy`] (lost responses).
 //!
 //! Checks: data is read back through a client, or from one node with [`Direct`]. [`record`] captures a
 //! concurrent history, and [`check`] tests it for linearizability.
@@ -41,25 +41,25 @@ mod workloads;
 
 pub use binary::{binary, older};
 pub use checks::linearizability::{Call, KEYS, Number, Operation, check};
-pub use checks::recorder::{End, Keys, Mode, Progress, record};
-pub use cli::{Lines, Ran, Running, distkv, distkv_with};
-pub use client::{connect, partition_keys, patient};
+pub use checks::recorder::{Keys, Mode, Progress, StopOnDrop, record};
+pub use cli::{Lines, Output, Running, distkv, distkv_with};
+pub use client::{connect, partition_keys, retrying_client};
 pub use cluster::Cluster;
-pub use direct::{Direct, system_seam};
-pub use environment::{Stage, unused_address};
-pub use faults::clock::{Calendar, client_with_wrong_clock};
+pub use direct::{Direct, system_env};
+pub use environment::{TestEnv, unused_address};
+pub use faults::clock::{FakeClock, client_with_wrong_clock};
 pub use faults::network::Network;
-pub use faults::power::Power;
+pub use faults::power::FaultyDisk;
 pub use faults::proxy::Proxy;
 pub use faults::volume::Volume;
-pub use footprint::{descriptors, disk, memory, peak_memory, processor, threads, written};
-pub use node::Seat;
+pub use footprint::{cpu_time, descriptors, disk, memory, peak_memory, threads, written};
+pub use node::TestNode;
 pub use process::{Exit, Process, Ready};
 pub use reader::Reader;
 pub use tls::Authority;
-pub use wait::{eventually, throughout};
+pub use wait::{ensure, eventually, throughout};
 pub use workloads::application::{Application, Report};
-pub use workloads::load::{Failed, Ledger, Load, Plan, value_of};
-pub use workloads::mix::{Figures, Mix, MixPlan, is_expected};
-pub use workloads::overload::{Outcomes, storm};
+pub use workloads::load::{Failed, Load, Plan, WriteLog, value_of};
+pub use workloads::mix::{Mix, MixPlan, MixStats, is_expected};
+pub use workloads::overload::{Outcomes, write_burst};
 pub use workloads::scanners::Scanners;

@@ -11,187 +11,187 @@ use crate::cli::distkv;
 use crate::client::connect;
 use crate::direct::Direct;
 use crate::environment::unused_address;
-use crate::faults::clock::Calendar;
+use crate::faults::clock::FakeClock;
 use crate::faults::network::Network;
-use crate::faults::power::Power;
+use crate::faults::power::FaultyDisk;
 use crate::faults::volume::Volume;
 use crate::process::{Exit, Process, Ready};
 
-/// How long a start may take: a debug build, on a machine with other things to do.
-const START: Duration = Duration::from_secs(60);
+/// Allows for a debug build on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A place for one node: directory, address and flags, and the process when there is one.
-pub struct Seat {
-    /// What it is called in messages.
+/// A node's directory, address and flags, and its process if it has one.
+pub struct TestNode {
+    /// Its name in messages.
     pub label: String,
-    /// Where it is reached.
+    /// Its advertised address.
     pub address: String,
-    /// Where it listens, if that is behind a relay.
-    pub(crate) inside: Option<String>,
+    /// Its listen address, if it is behind a relay.
+    pub(crate) backend: Option<String>,
     /// Its data directory.
     pub data_dir: PathBuf,
     /// More flags for its next start.
     pub flags: Vec<String>,
-    /// What runs there, from its next start on.
+    /// The binary for its next start.
     pub program: PathBuf,
     scratch: PathBuf,
-    power: Option<Power>,
-    calendar: Option<Calendar>,
+    disk: Option<FaultyDisk>,
+    clock: Option<FakeClock>,
     process: Option<Process>,
     ready: Option<Ready>,
-    /// Whether the process was begun, and nobody has seen yet that it is ready.
-    begun: bool,
-    /// Behind the process: it is unmounted when nobody uses it any more.
+    /// Whether the process was spawned and its `ready` line has not been read.
+    starting: bool,
+    /// Declared after `process`, so that it is unmounted after the process is killed.
     volume: Option<Volume>,
 }
 
-impl Seat {
-    pub(crate) fn new(label: &str, scratch: &Path, address: String) -> Seat {
-        Seat {
+impl TestNode {
+    pub(crate) fn new(label: &str, scratch: &Path, address: String) -> TestNode {
+        TestNode {
             label: label.into(),
             address,
-            inside: None,
+            backend: None,
             data_dir: scratch.join(label),
             flags: Vec::new(),
             program: binary().into(),
             scratch: scratch.into(),
-            power: None,
-            calendar: None,
+            disk: None,
+            clock: None,
             process: None,
             ready: None,
-            begun: false,
+            starting: false,
             volume: None,
         }
     }
 
-    /// The same seat with other flags for its next start.
+    /// Replaces the flags for the next start.
     #[must_use]
-    pub fn with(mut self, flags: &[&str]) -> Seat {
-        self.set(flags);
+    pub fn with(mut self, flags: &[&str]) -> TestNode {
+        self.set_flags(flags);
         self
     }
 
-    /// The same seat on a power supply that can be cut, and with a disk that can be made to fail.
+    /// Enables the injection of power failures and disk errors.
     ///
     /// # Panics
     /// If its directory cannot be made.
     #[must_use]
-    pub fn on_power(mut self) -> Seat {
-        let power = Power::new(&self.scratch.join(format!("{}.power", self.label)));
-        self.data_dir = power.data_dir();
-        self.power = Some(power);
+    pub fn with_faulty_disk(mut self) -> TestNode {
+        let disk = FaultyDisk::new(&self.scratch.join(format!("{}.power", self.label)));
+        self.data_dir = disk.data_dir();
+        self.disk = Some(disk);
         self
     }
 
-    /// The same seat with a calendar that can be set wrong.
+    /// Gives the node an adjustable wall clock.
     ///
     /// # Panics
-    /// If there is no room for it.
+    /// If the clock's file cannot be written.
     #[must_use]
-    pub fn with_calendar(mut self) -> Seat {
-        self.calendar = Some(Calendar::new(&self.scratch.join(format!("{}.time", self.label))));
+    pub fn with_fake_clock(mut self) -> TestNode {
+        self.clock = Some(FakeClock::new(&self.scratch.join(format!("{}.time", self.label))));
         self
     }
 
-    /// Its calendar.
+    /// Its fake wall clock.
     ///
     /// # Panics
-    /// If it has none of its own.
+    /// If it has none.
     #[track_caller]
-    pub fn calendar(&self) -> &Calendar {
-        self.calendar.as_ref().expect("the seat has a calendar of its own")
+    pub fn clock(&self) -> &FakeClock {
+        self.clock.as_ref().expect("the node has a fake clock")
     }
 
-    /// The same seat on a network from which it can be cut off.
+    /// Puts the node behind a relay, so that it can be isolated.
     ///
     /// # Panics
     /// If no address is free.
     #[must_use]
-    pub fn on_network(mut self, network: &Network) -> Seat {
-        let inside = unused_address();
-        network.relay(&self.address, &inside);
-        self.inside = Some(inside);
+    pub fn on_network(mut self, network: &Network) -> TestNode {
+        let backend = unused_address();
+        network.relay(&self.address, &backend);
+        self.backend = Some(backend);
         self
     }
 
     /// The address that it binds.
-    pub fn listens(&self) -> &str {
-        self.inside.as_ref().unwrap_or(&self.address)
+    pub fn listen_address(&self) -> &str {
+        self.backend.as_ref().unwrap_or(&self.address)
     }
 
-    /// The same seat on a small file system of its own.
+    /// Puts the data directory on `volume`.
     #[must_use]
-    pub fn on_volume(mut self, volume: Volume) -> Seat {
+    pub fn on_volume(mut self, volume: Volume) -> TestNode {
         self.data_dir = volume.path().join("data");
         self.volume = Some(volume);
         self
     }
 
-    /// The small file system it is on.
+    /// Its volume.
     ///
     /// # Panics
-    /// If it is on none.
+    /// If it has none.
     #[track_caller]
     pub fn volume(&self) -> &Volume {
-        self.volume.as_ref().expect("the seat is on a volume of its own")
+        self.volume.as_ref().expect("the node has a volume")
     }
 
-    /// Its power supply.
+    /// Its faulty disk.
     ///
     /// # Panics
-    /// If it has none of its own.
+    /// If it has none.
     #[track_caller]
-    pub fn power(&self) -> &Power {
-        self.power.as_ref().expect("the seat is on a power supply")
+    pub fn disk(&self) -> &FaultyDisk {
+        self.disk.as_ref().expect("the node has a faulty disk")
     }
 
-    /// Other flags for its next start.
-    pub fn set(&mut self, flags: &[&str]) {
+    /// Replaces the flags for the next start.
+    pub fn set_flags(&mut self, flags: &[&str]) {
         self.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
 
-    /// Runs the process; see [`finish`](Seat::finish).
+    /// Spawns the process; see [`wait_ready`](Self::wait_ready).
     ///
     /// # Panics
-    /// If one is there.
+    /// If it already has one.
     #[track_caller]
-    pub fn begin(&mut self) {
-        assert!(self.process.is_none(), "{} is taken", self.label);
-        let mut flags = vec![format!("--listen={}", self.listens())];
-        if self.inside.is_some() {
+    pub fn spawn(&mut self) {
+        assert!(self.process.is_none(), "{} has a process", self.label);
+        let mut flags = vec![format!("--listen={}", self.listen_address())];
+        if self.backend.is_some() {
             flags.push(format!("--advertise={}", self.address));
         }
         if !self.flags.iter().any(|flag| flag.starts_with("--in-memory")) {
             flags.push(format!("--data-dir={}", self.data_dir.display()));
         }
         flags.extend(self.flags.iter().cloned());
-        let mut variables = self.power.as_ref().map(Power::environment).unwrap_or_default();
-        variables.extend(self.calendar.iter().flat_map(Calendar::environment));
+        let mut variables = self.disk.as_ref().map(FaultyDisk::environment).unwrap_or_default();
+        variables.extend(self.clock.iter().flat_map(FakeClock::environment));
         let log = self.scratch.join(format!("{}.log", self.label));
         self.process = Some(Process::spawn(&self.label, &self.program, &flags, variables, &log));
-        self.begun = true;
+        self.starting = true;
     }
 
-    /// Waits until the process that was begun is ready.
+    /// Waits until the spawned process is ready.
     ///
     /// # Panics
-    /// If it does not become so in time.
+    /// If it fails or times out.
     #[track_caller]
-    pub fn finish(&mut self) -> Ready {
-        match self.outcome() {
+    pub fn wait_ready(&mut self) -> Ready {
+        match self.try_wait_ready() {
             Ok(ready) => ready,
             Err(exit) => panic!("{} did not start: {exit:?}", self.label),
         }
     }
 
-    /// Waits until the process that was begun is ready, or has ended.
+    /// Waits until the spawned process is ready or has exited.
     #[track_caller]
-    fn outcome(&mut self) -> Result<Ready, Exit> {
-        let outcome = self.process().wait_ready(START);
-        self.begun = false;
+    fn try_wait_ready(&mut self) -> Result<Ready, Exit> {
+        let outcome = self.process().wait_ready(START_TIMEOUT);
+        self.starting = false;
         match &outcome {
             Ok(ready) => {
-                assert_eq!(ready.listen, self.listens(), "{} listens elsewhere", self.label);
+                assert_eq!(ready.listen, self.listen_address(), "{} listens elsewhere", self.label);
                 self.ready = Some(ready.clone());
             }
             Err(_) => self.process = None,
@@ -202,70 +202,70 @@ impl Seat {
     /// Starts a node that may start or refuse to.
     ///
     /// # Errors
-    /// How it ended instead of becoming ready.
+    /// If the process exits before it is ready.
     ///
     /// # Panics
-    /// If it does neither in time.
+    /// On timeout.
     #[track_caller]
-    pub fn attempt(&mut self) -> Result<Ready, Exit> {
-        self.begin();
-        self.outcome()
+    pub fn try_start(&mut self) -> Result<Ready, Exit> {
+        self.spawn();
+        self.try_wait_ready()
     }
 
     /// Starts a node and waits until it is ready.
     ///
     /// # Panics
-    /// If it does not become so in time.
+    /// If it fails or times out.
     #[track_caller]
     pub fn start(&mut self) -> Ready {
-        self.begin();
-        self.finish()
+        self.spawn();
+        self.wait_ready()
     }
 
-    /// Starts a node that must refuse to; how it ended.
+    /// Starts a node that is expected to fail, and returns its exit status and output.
     ///
     /// # Panics
-    /// If it becomes ready, or neither that nor ended in time.
+    /// If it becomes ready, or on timeout.
     #[track_caller]
-    pub fn refuse(&mut self) -> Exit {
-        match self.attempt() {
+    pub fn fail_to_start(&mut self) -> Exit {
+        match self.try_start() {
             Ok(ready) => panic!("{} started: {ready:?}", self.label),
             Err(exit) => exit,
         }
     }
 
-    /// Ends the process by SIGKILL.
+    /// Kills the process with SIGKILL.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
     pub fn kill(&mut self) {
         self.process().signal("KILL");
         self.reap();
     }
 
-    /// Loses power: the process, if there is one, ends by SIGKILL, and what it had not synced is gone.
+    /// Kills the process, if any, and discards its unsynced writes.
     ///
     /// # Panics
-    /// If the seat is on no power supply of its own, or nobody sat here since its last cut.
+    /// If the node has no faulty disk, or has not run since the last power cut.
     #[track_caller]
     pub fn lose_power(&mut self) {
         if self.process.is_some() {
             self.kill();
         }
-        self.power().cut();
+        self.disk().cut_power();
     }
 
-    /// Loses power in the middle of writing: of what was not synced, any part may be there.
+    /// Simulates a power failure that keeps a random subset of the unsynced writes.
     ///
     /// # Panics
-    /// As [`lose_power`](Seat::lose_power).
+    /// As [`lose_power`](TestNode::lose_power).
     #[track_caller]
-    pub fn tear(&mut self, seed: u64) {
+    pub fn tear_writes(&mut self, seed: u64) {
         if self.process.is_some() {
             self.kill();
         }
-        self.power().tear(seed);
+        self.disk().tear_writes(seed);
     }
 
     /// Waits for a process that was sent SIGKILL to be gone.
@@ -275,154 +275,152 @@ impl Seat {
         self.process = None;
     }
 
-    /// Stops the process where it is, by SIGSTOP, until it is [woken](Seat::wake).
+    /// Suspends the process with SIGSTOP until it is [resumed](Self::resume).
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
     pub fn pause(&mut self) {
         self.process().signal("STOP");
     }
 
-    /// Lets the process go on.
+    /// Resumes the process with SIGCONT.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
-    pub fn wake(&mut self) {
+    pub fn resume(&mut self) {
         self.process().signal("CONT");
     }
 
-    /// Ends the process by a signal that it hears, SIGTERM or SIGINT; how it ended. It has a minute, as there may be much to put
-    /// on a disk that others use as well.
+    /// Sends SIGTERM or SIGINT and waits for the exit. Allows a minute, for a large flush to a shared disk.
     ///
     /// # Panics
-    /// If there is none, or it does not end in time.
+    /// If there is no process, or on timeout.
     #[track_caller]
-    pub fn ask_to_end(&mut self, signal: &str) -> Exit {
-        self.ask_to_end_within(signal, Duration::from_secs(60))
+    pub fn stop(&mut self, signal: &str) -> Exit {
+        self.stop_within(signal, Duration::from_secs(60))
     }
 
-    /// The same within another time.
+    /// Like [`stop`](Self::stop), with a custom timeout.
     ///
     /// # Panics
-    /// If there is none, or it does not end in time.
+    /// If there is no process, or on timeout.
     #[track_caller]
-    pub fn ask_to_end_within(&mut self, signal: &str, patience: Duration) -> Exit {
+    pub fn stop_within(&mut self, signal: &str, timeout: Duration) -> Exit {
         self.process().signal(signal);
-        self.wait_exit(patience)
+        self.wait_exit(timeout)
     }
 
-    /// Waits for the process here to end by itself; how it ended.
+    /// Waits for the process to exit.
     ///
     /// # Panics
-    /// If there is none, or it does not end in time.
+    /// If there is no process, or on timeout.
     #[track_caller]
-    pub fn wait_exit(&mut self, patience: Duration) -> Exit {
-        let exit = self.process().wait_exit(patience);
+    pub fn wait_exit(&mut self, timeout: Duration) -> Exit {
+        let exit = self.process().wait_exit(timeout);
         self.process = None;
         exit
     }
 
-    /// The id of the process here.
+    /// The process id.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
     pub fn pid(&self) -> u32 {
-        self.here().pid()
+        self.expect_process().pid()
     }
 
-    /// What the process here has written to stderr.
+    /// The process's stderr so far.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
     pub fn stderr(&self) -> String {
-        self.here().stderr()
+        self.expect_process().stderr()
     }
 
     #[track_caller]
-    fn here(&self) -> &Process {
-        self.process.as_ref().unwrap_or_else(|| panic!("nobody sits on {}", self.label))
+    fn expect_process(&self) -> &Process {
+        self.process.as_ref().unwrap_or_else(|| panic!("{} has no process", self.label))
     }
 
-    /// Whether there is a process here, running or ended by itself.
-    pub fn is_taken(&self) -> bool {
+    /// Whether the node has a process, which may have exited.
+    pub fn has_process(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Whether a process is running here.
+    /// Whether the process is running.
     pub fn is_running(&mut self) -> bool {
         self.process.as_mut().is_some_and(Process::is_running)
     }
 
-    /// The replicas that its directory holds, by group, when it is stopped.
+    /// The replica ids in the stopped node's directory, by group.
     ///
     /// # Panics
-    /// If it cannot be looked at.
+    /// If `distkv inspect` fails.
     #[track_caller]
     pub fn replicas(&self) -> BTreeMap<String, u64> {
-        let told = distkv(&["inspect", "--json", &self.data_dir.display().to_string()]).ok();
-        let told: serde_json::Value = serde_json::from_str(&told).unwrap();
-        let replicas = told["replicas"].as_array().unwrap().iter();
+        let output = distkv(&["inspect", "--json", &self.data_dir.display().to_string()]).ok();
+        let output: serde_json::Value = serde_json::from_str(&output).unwrap();
+        let replicas = output["replicas"].as_array().unwrap().iter();
         let named = |one: &serde_json::Value| {
             (one["group"].as_str().unwrap().to_owned(), one["replica"].as_u64().unwrap())
         };
         replicas.map(named).collect()
     }
 
-    /// How many bytes the process here has written to its log so far.
+    /// The number of bytes that the process has logged.
     ///
     /// # Panics
-    /// If there is none.
+    /// If there is no process.
     #[track_caller]
     pub fn log_bytes(&self) -> u64 {
-        self.process.as_ref().expect("somebody sits here").stderr_bytes()
+        self.process.as_ref().expect("a process").stderr_bytes()
     }
 
-    /// What the last `ready` line said.
+    /// The last `ready` line.
     ///
     /// # Panics
-    /// If there was none.
+    /// If the node was never ready.
     #[track_caller]
     pub fn ready(&self) -> &Ready {
-        self.ready.as_ref().expect("the seat was started")
+        self.ready.as_ref().expect("the node was started")
     }
 
     #[track_caller]
     pub(crate) fn process(&mut self) -> &mut Process {
         let label = &self.label;
-        self.process.as_mut().unwrap_or_else(|| panic!("nobody sits on {label}"))
+        self.process.as_mut().unwrap_or_else(|| panic!("{label} has no process"))
     }
 
-    /// Whether the process here was begun, and nobody has seen yet that it is ready.
-    pub(crate) fn is_begun(&self) -> bool {
-        self.begun
+    pub(crate) fn is_starting(&self) -> bool {
+        self.starting
     }
 
     pub(crate) fn running(&self) -> Option<&Process> {
         self.process.as_ref()
     }
 
-    /// What the node here says of itself and its cluster.
+    /// The node's status.
     ///
     /// # Errors
-    /// Why it does not, or that another node answered for it.
+    /// If the request fails, or another node responds.
     pub fn status(&self) -> Result<Status, String> {
-        let status = self.ask(|client| client.status().wait())?;
+        let status = self.request(|client| client.status().wait())?;
         if self.ready.as_ref().is_some_and(|ready| ready.node != status.node) {
             return Err(format!("{} was asked, but {} answered", self.label, status.node));
         }
         Ok(status)
     }
 
-    /// Whether the node here runs a replica of every partition, which has a leader and has applied what it
-    /// knows of: true of a healthy node in a cluster of no more nodes than the replication factor.
+    /// Checks that the node has a replica of every partition, and none is leaderless or lagging. This holds for a
+    /// healthy node if the cluster is no larger than the replication factor.
     ///
     /// # Errors
-    /// What it lacks, or why it does not say.
-    pub fn whole(&self) -> Result<(), String> {
+    /// If the check or the request fails.
+    pub fn caught_up(&self) -> Result<(), String> {
         let status = self.status()?;
         let runs_all = status.replicas == usize::from(status.partitions);
         if runs_all && status.lagging + status.leaderless == 0 {
@@ -431,50 +429,50 @@ impl Seat {
         Err(format!("{}: {status:?}", self.label))
     }
 
-    /// The members, as the node here sees them.
+    /// The node's view of the members.
     ///
     /// # Errors
-    /// Why it does not say.
+    /// If the request fails.
     pub fn members(&self) -> Result<Vec<MemberStatus>, String> {
-        self.ask(|client| client.members().wait())
+        self.request(|client| client.members().wait())
     }
 
-    /// Who holds and leads how much, and the moves under way, as the node here sees it.
+    /// The node's view of replica and leader counts, and of the moves in flight.
     ///
     /// # Errors
-    /// Why it does not say.
+    /// If the request fails.
     pub fn ring(&self) -> Result<RingStatus, String> {
-        self.ask(|client| client.ring().wait())
+        self.request(|client| client.ring().wait())
     }
 
-    /// The partitions that the node here says it leads.
+    /// The partitions that the node reports leading.
     ///
     /// # Errors
-    /// Why it does not say.
-    pub fn led(&self) -> Result<BTreeSet<PartitionId>, String> {
+    /// If the request fails.
+    pub fn led_partitions(&self) -> Result<BTreeSet<PartitionId>, String> {
         if self.ready.is_none() {
             return Err(format!("{} was never ready", self.label));
         }
         Direct::to(&self.address)
-            .led(self.node())
+            .led_partitions(self.id())
             .map_err(|error| format!("{}: {error:?}", self.label))
     }
 
-    /// The node's id, as its last `ready` line said.
+    /// The node id from the last `ready` line.
     ///
     /// # Panics
-    /// If there was none.
+    /// If the node was never ready.
     #[track_caller]
-    pub fn node(&self) -> NodeId {
+    pub fn id(&self) -> NodeId {
         NodeId(u64::from_str_radix(&self.ready().node, 16).unwrap())
     }
 
-    fn ask<T>(&self, ask: impl Fn(&Client) -> kvcore::api::Result<T>) -> Result<T, String> {
-        let answer = connect(&self.address).and_then(|client| {
-            let answer = ask(&client);
+    fn request<T>(&self, request: impl Fn(&Client) -> kvcore::api::Result<T>) -> Result<T, String> {
+        let response = connect(&self.address).and_then(|client| {
+            let response = request(&client);
             client.close();
-            answer
+            response
         });
-        answer.map_err(|error| format!("{}: {error:?}", self.label))
+        response.map_err(|error| format!("{}: {error:?}", self.label))
     }
 }

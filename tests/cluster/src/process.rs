@@ -11,47 +11,56 @@ use std::time::Duration;
 
 use crate::wait::eventually;
 
-/// How much of what a process said is looked at when its story has failed, in bytes.
+/// Bytes of stderr to read when a test fails.
 const TAIL: u64 = 16 * 1024;
 
-/// A process under a label, ended by SIGKILL when it is dropped, by its own id.
+/// A labelled child process, killed when dropped.
 pub struct Process {
     label: String,
     child: Child,
     stdout: Receiver<String>,
     log: PathBuf,
-    log_begins: u64,
+    log_offset: u64,
 }
 
-/// What the `ready` line says.
+/// The fields of the `ready` line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ready {
     /// The node's id, in hexadecimal.
     pub node: String,
-    /// Where it listens.
+    /// The listen address.
     pub listen: String,
     /// The cluster's id, in hexadecimal.
     pub cluster: String,
 }
 
-/// How a process ended.
+/// The exit status and output of a process.
 #[derive(Debug)]
 pub struct Exit {
     /// Its status.
     pub status: ExitStatus,
-    /// What it wrote to stdout and nobody had read yet, by lines.
+    /// The unread lines of stdout.
     pub stdout: Vec<String>,
-    /// All that it wrote to stderr.
+    /// All of stderr.
     pub stderr: String,
 }
 
 impl Exit {
-    /// The line that begins with `error:`, without that; empty if there is none.
+    /// The text of the `error:` line, or an empty string.
     pub fn error(&self) -> &str {
         self.stderr.lines().find_map(|line| line.strip_prefix("error: ")).unwrap_or_default()
     }
 
-    /// Checks that this is a refusal as it should be: exit code 1, nothing on stdout, the kind, and a
+    /// Checks that the exit code is 0.
+    ///
+    /// # Panics
+    /// If it is not.
+    #[track_caller]
+    pub fn assert_success(&self) {
+        assert_eq!(self.status.code(), Some(0), "{self:?}");
+    }
+
+    /// Checks that the node refused to run: exit code 1, nothing on stdout, this error kind, and a
     /// message with each of these words.
     ///
     /// # Panics
@@ -68,8 +77,7 @@ impl Exit {
 }
 
 impl Process {
-    /// Runs `distkv serve`, that program, with these flags and, in its environment, these variables; its stderr
-    /// goes to the end of `log`.
+    /// Runs `program serve` with these flags and environment variables, and appends its stderr to `log`.
     ///
     /// # Panics
     /// If it cannot be run.
@@ -81,7 +89,7 @@ impl Process {
         log: &Path,
     ) -> Process {
         let file = File::options().create(true).append(true).open(log).unwrap();
-        let log_begins = file.metadata().unwrap().len();
+        let log_offset = file.metadata().unwrap().len();
         let mut child = Command::new(program)
             .arg("serve")
             .args(flags)
@@ -93,16 +101,10 @@ impl Process {
             .spawn()
             .expect("the program under test runs");
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        // The thread ends with the pipe, that is, with the process. A node prints one line.
-        let (tell, stdout) = sync_channel(100);
-        thread::spawn(move || {
-            for line in lines.map_while(Result::ok) {
-                if tell.send(line).is_err() {
-                    break;
-                }
-            }
-        });
-        Process { label: label.into(), child, stdout, log: log.into(), log_begins }
+        // The thread ends when the process exits. A node prints one line.
+        let (sender, stdout) = sync_channel(100);
+        thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        Process { label: label.into(), child, stdout, log: log.into(), log_offset }
     }
 
     /// The process id.
@@ -110,19 +112,19 @@ impl Process {
         self.child.id()
     }
 
-    /// Waits for the `ready` line; if the process ends instead, how it ended.
+    /// Waits for the `ready` line.
     ///
     /// # Errors
-    /// How the process ended.
+    /// If the process exits first.
     ///
     /// # Panics
-    /// If neither happens in time, or the line is not as it should be.
+    /// On timeout, or if the line is malformed.
     #[track_caller]
-    pub fn wait_ready(&mut self, patience: Duration) -> Result<Ready, Exit> {
-        match self.stdout.recv_timeout(patience) {
+    pub fn wait_ready(&mut self, timeout: Duration) -> Result<Ready, Exit> {
+        match self.stdout.recv_timeout(timeout) {
             Ok(line) => Ok(parse_ready(&line)),
             Err(RecvTimeoutError::Timeout) => {
-                panic!("waited {patience:?} for {} to be ready", self.label)
+                panic!("waited {timeout:?} for {} to be ready", self.label)
             }
             Err(RecvTimeoutError::Disconnected) => Err(self.wait_exit(Duration::from_secs(5))),
         }
@@ -131,20 +133,20 @@ impl Process {
     /// Waits for the process to end.
     ///
     /// # Panics
-    /// If it does not in time.
+    /// On timeout.
     #[track_caller]
-    pub fn wait_exit(&mut self, patience: Duration) -> Exit {
+    pub fn wait_exit(&mut self, timeout: Duration) -> Exit {
         let what = format!("{} to end", self.label);
         let child = &mut self.child;
         let status =
-            eventually(patience, &what, || child.try_wait().unwrap().ok_or("it is still running"));
+            eventually(timeout, &what, || child.try_wait().unwrap().ok_or("it is still running"));
         Exit { status, stdout: self.stdout.iter().collect(), stderr: self.stderr() }
     }
 
     /// Whether the process is running.
     ///
     /// # Panics
-    /// If the operating system does not say.
+    /// If the system call fails.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
@@ -157,12 +159,12 @@ impl Process {
         signal(&[self], name);
     }
 
-    /// All that it wrote to stderr.
+    /// Its stderr so far.
     ///
     /// # Panics
     /// If the log cannot be read.
     pub fn stderr(&self) -> String {
-        self.stderr_from(self.log_begins)
+        self.stderr_from(self.log_offset)
     }
 
     /// How many bytes it has written to stderr.
@@ -170,7 +172,7 @@ impl Process {
     /// # Panics
     /// If the log is gone.
     pub fn stderr_bytes(&self) -> u64 {
-        std::fs::metadata(&self.log).unwrap().len() - self.log_begins
+        std::fs::metadata(&self.log).unwrap().len() - self.log_offset
     }
 
     fn stderr_from(&self, offset: u64) -> String {
@@ -186,23 +188,23 @@ impl Drop for Process {
     fn drop(&mut self) {
         if thread::panicking() {
             let all = self.stderr_bytes();
-            let stderr = self.stderr_from(self.log_begins + all.saturating_sub(TAIL));
+            let stderr = self.stderr_from(self.log_offset + all.saturating_sub(TAIL));
             let lines: Vec<_> = stderr.lines().collect();
             let tail = lines[lines.len().saturating_sub(40)..].join("\n");
             let label = &self.label;
-            eprintln!("---- the last that {label} (pid {}) said:\n{tail}\n----", self.child.id());
+            eprintln!("---- stderr tail of {label} (pid {}):\n{tail}\n----", self.child.id());
         }
-        // It may have ended before, which is no error here.
+        // It may already have exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Sends a signal to several processes with one command, that is, all but at once.
+/// Signals several processes almost simultaneously, with one command.
 pub(crate) fn signal(processes: &[&Process], name: &str) {
     let pids = processes.iter().map(|process| process.pid().to_string());
     let sent = Command::new("kill").arg(format!("-{name}")).args(pids).status().unwrap();
-    assert!(sent.success(), "kill -{name} says {sent}");
+    assert!(sent.success(), "kill -{name}: {sent}");
 }
 
 fn parse_ready(line: &str) -> Ready {

@@ -7,7 +7,7 @@ use kvcore::api::{Credentials, TlsConfig};
 use parking_lot::Mutex;
 
 use crate::cli::distkv;
-use crate::node::Seat;
+use crate::node::TestNode;
 
 /// The root user's TLS directory for each address with TLS. No address is given out twice.
 static SECURED: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
@@ -35,9 +35,9 @@ impl Authority {
     }
 
     /// Makes the harness connect to this node as the root user.
-    pub fn secure(&self, seat: Seat) -> Seat {
-        SECURED.lock().insert(seat.address.clone(), self.0.join("root"));
-        seat
+    pub fn secure(&self, node: TestNode) -> TestNode {
+        SECURED.lock().insert(node.address.clone(), self.0.join("root"));
+        node
     }
 }
 

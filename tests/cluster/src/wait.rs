@@ -4,39 +4,46 @@ use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Asks until the answer is `Ok`, and returns what is in it.
+/// Turns a condition into the result of a poll.
+///
+/// # Errors
+/// `observed`, if the condition is false.
+pub fn ensure<E>(condition: bool, observed: E) -> Result<(), E> {
+    if condition { Ok(()) } else { Err(observed) }
+}
+
+/// Polls until the result is `Ok`, and returns its value.
 ///
 /// # Panics
-/// When `patience` is over; the message says what was waited for and the last answer.
+/// On timeout, with `what` and the last error in the message.
 #[track_caller]
 pub fn eventually<T, E: Display>(
-    patience: Duration,
+    timeout: Duration,
     what: &str,
-    mut ask: impl FnMut() -> Result<T, E>,
+    mut poll: impl FnMut() -> Result<T, E>,
 ) -> T {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        match ask() {
-            Ok(answer) => return answer,
-            Err(last) if begun.elapsed() >= patience => {
-                panic!("waited {:.1?} for {what}; last seen: {last}", begun.elapsed())
+        match poll() {
+            Ok(value) => return value,
+            Err(last) if started.elapsed() >= timeout => {
+                panic!("waited {:.1?} for {what}; last seen: {last}", started.elapsed())
             }
             Err(_) => thread::sleep(Duration::from_millis(20)),
         }
     }
 }
 
-/// Asks again and again for that long: every answer must be `Ok`. For what must not happen, and could at any
-/// moment: the time is part of the claim.
+/// Polls for the whole `span`, and asserts that every result is `Ok`.
 ///
 /// # Panics
-/// At the first answer that is not; the message says when, what was claimed and the answer.
+/// On the first error, with `what` and the elapsed time in the message.
 #[track_caller]
-pub fn throughout<E: Display>(span: Duration, what: &str, mut ask: impl FnMut() -> Result<(), E>) {
-    let begun = Instant::now();
-    while begun.elapsed() < span {
-        if let Err(seen) = ask() {
-            panic!("{what} no longer after {:.1?} of {span:?}; seen: {seen}", begun.elapsed())
+pub fn throughout<E: Display>(span: Duration, what: &str, mut poll: impl FnMut() -> Result<(), E>) {
+    let started = Instant::now();
+    while started.elapsed() < span {
+        if let Err(seen) = poll() {
+            panic!("{what}: violated after {:.1?} of {span:?}; seen: {seen}", started.elapsed())
         }
         thread::sleep(Duration::from_millis(20));
     }

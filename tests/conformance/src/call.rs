@@ -16,19 +16,19 @@ pub enum Outcome {
     Client(Db),
 }
 
-/// A call that has begun.
+/// A started call.
 pub struct Call(Box<dyn FnOnce() -> Result<Outcome> + Send>);
 
 impl Call {
-    /// Starts a future. `show` converts its result for the script.
-    pub fn of<T: Send + 'static>(
+    /// Starts a future. `convert` converts its result for the script.
+    pub fn start<T: Send + 'static>(
         mut future: impl Future<Output = Result<T>> + Unpin + Send + 'static,
-        show: impl FnOnce(T) -> Result<Outcome> + Send + 'static,
+        convert: impl FnOnce(T) -> Result<Outcome> + Send + 'static,
     ) -> Call {
         let first = std::pin::pin!(&mut future).poll(&mut Context::from_waker(Waker::noop()));
         Call::blocking(move || match first {
-            Poll::Ready(result) => show(result?),
-            Poll::Pending => show(pollster::block_on(future)?),
+            Poll::Ready(result) => convert(result?),
+            Poll::Pending => convert(pollster::block_on(future)?),
         })
     }
 
@@ -40,7 +40,7 @@ impl Call {
     /// Waits for the result.
     ///
     /// # Errors
-    /// The call's own.
+    /// The call's error.
     pub fn wait(self) -> Result<Outcome> {
         (self.0)()
     }
@@ -52,32 +52,33 @@ impl Call {
 }
 
 /// Sets an option only if the script gives it, so that the library's defaults are tested.
-pub trait With: Sized {
-    fn with<T>(self, given: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
-        match given {
+pub trait BuilderExt: Sized {
+    fn with<T>(self, option: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
+        match option {
             Some(value) => set(self, value),
             None => self,
         }
     }
 
-    fn ms(self, given: Option<u64>, set: impl FnOnce(Self, Duration) -> Self) -> Self {
-        self.with(given.map(Duration::from_millis), set)
+    /// As `with`, for a duration in milliseconds.
+    fn ms(self, option: Option<u64>, set: impl FnOnce(Self, Duration) -> Self) -> Self {
+        self.with(option.map(Duration::from_millis), set)
     }
 
-    fn flag(self, given: bool, set: impl FnOnce(Self) -> Self) -> Self {
-        if given { set(self) } else { self }
+    fn flag(self, option: bool, set: impl FnOnce(Self) -> Self) -> Self {
+        if option { set(self) } else { self }
     }
 }
 
-impl<T> With for T {}
+impl<T> BuilderExt for T {}
 
-/// Whatever serializes, as a result.
+/// Converts a value to a JSON result.
 ///
 /// # Errors
-/// `Internal` if it does not.
+/// `Internal` if serialization fails.
 pub fn value(value: impl serde::Serialize) -> Result<Outcome> {
     match serde_json::to_value(value) {
         Ok(value) => Ok(Outcome::Value(value)),
-        Err(error) => Err(Error::new(Kind::Internal, "a result is no JSON").because(error)),
+        Err(error) => Err(Error::new(Kind::Internal, "cannot serialize the result").because(error)),
     }
 }

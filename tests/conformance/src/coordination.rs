@@ -10,8 +10,8 @@ use distkv::{Db, Error, Fence, Job, Lease, Lock, Result, Ttl, Watch, raw};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::call::{Call, Outcome, With, value};
-use crate::value::{Data, shown};
+use crate::call::{BuilderExt, Call, Outcome, value};
+use crate::value::{Data, bytes_json};
 
 /// How long `events` and `wait_lost` wait.
 const WAIT: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const WAIT: Duration = Duration::from_secs(10);
 /// The operations, with their arguments.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Coordination {
+pub enum CoordinationOp {
     Put {
         key: Data,
         value: Data,
@@ -116,7 +116,7 @@ pub enum Coordination {
         handle: String,
         count: usize,
     },
-    Claim(Claiming),
+    Claim(ClaimArgs),
     Ack {
         handle: String,
     },
@@ -140,7 +140,7 @@ pub enum Coordination {
 /// The arguments of `claim`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Claiming {
+pub struct ClaimArgs {
     handle: String,
     queue: Data,
     wait_ms: Option<u64>,
@@ -154,10 +154,10 @@ pub struct Claiming {
 
 /// The watches, leases, locks and jobs of one script, by name.
 #[derive(Clone, Default)]
-pub struct Handles(Arc<Mutex<Named>>);
+pub struct Handles(Arc<Mutex<Registry>>);
 
 #[derive(Default)]
-struct Named {
+struct Registry {
     leases: BTreeMap<String, Lease>,
     locks: BTreeMap<String, Lock>,
     jobs: BTreeMap<String, Job>,
@@ -167,7 +167,7 @@ struct Named {
 }
 
 impl Handles {
-    fn named(&self) -> MutexGuard<'_, Named> {
+    fn registry(&self) -> MutexGuard<'_, Registry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -176,7 +176,7 @@ impl Handles {
     /// # Errors
     /// `Internal` if there is none.
     pub fn lease(&self, name: &str) -> Result<Lease> {
-        find(&self.named().leases, name)
+        find(&self.registry().leases, name)
     }
 
     /// The lock with this name.
@@ -184,7 +184,7 @@ impl Handles {
     /// # Errors
     /// `Internal` if there is none.
     pub fn lock(&self, name: &str) -> Result<Lock> {
-        find(&self.named().locks, name)
+        find(&self.registry().locks, name)
     }
 
     /// The job with this name.
@@ -192,11 +192,11 @@ impl Handles {
     /// # Errors
     /// `Internal` if there is none.
     pub fn job(&self, name: &str) -> Result<Job> {
-        find(&self.named().jobs, name)
+        find(&self.registry().jobs, name)
     }
 
     /// Calls the function for the kind of handle that has this name.
-    fn held<T>(
+    fn with_handle<T>(
         &self,
         name: &str,
         lease: fn(&Lease) -> T,
@@ -219,73 +219,74 @@ impl Handles {
 
     /// Drops every handle, which closes, revokes or releases it.
     pub fn close(&self) {
-        *self.named() = Named::default();
+        *self.registry() = Registry::default();
     }
 
-    /// Stores the lock that an operation gives, if any; the result is its token.
-    fn keep_lock<T: Into<Option<Lock>> + Send + 'static>(
+    /// Stores the acquired lock, if any. The result is its token.
+    fn store_lock<T: Into<Option<Lock>> + Send + 'static>(
         &self,
         name: String,
         op: Acquire<T>,
     ) -> Call {
         let handles = self.clone();
-        Call::of(op, move |lock| {
+        Call::start(op, move |lock| {
             let Some(lock) = lock.into() else { return value(()) };
             let token = lock.token();
-            handles.named().locks.insert(name, lock);
+            handles.registry().locks.insert(name, lock);
             value(token)
         })
     }
 
-    fn keep_job<T: Into<Option<Job>> + Send + 'static>(
+    fn store_job<T: Into<Option<Job>> + Send + 'static>(
         &self,
-        given: Claiming,
+        args: ClaimArgs,
         op: Claim<T>,
     ) -> Call {
         let op = op
-            .ms(given.ttl_ms, Claim::ttl)
-            .with(given.max_attempts, Claim::max_attempts)
-            .flag(given.manual_renewal, Claim::manual_renewal)
-            .ms(given.backoff_ms, Claim::backoff)
-            .ms(given.max_backoff_ms, Claim::max_backoff);
+            .ms(args.ttl_ms, Claim::ttl)
+            .with(args.max_attempts, Claim::max_attempts)
+            .flag(args.manual_renewal, Claim::manual_renewal)
+            .ms(args.backoff_ms, Claim::backoff)
+            .ms(args.max_backoff_ms, Claim::max_backoff);
         let handles = self.clone();
-        Call::of(op, move |job| {
+        Call::start(op, move |job| {
             let Some(job) = job.into() else { return value(()) };
-            handles.named().jobs.insert(given.handle, job.clone());
+            handles.registry().jobs.insert(args.handle, job.clone());
             value(
-                json!({ "id": job.id(), "queue": shown(job.queue()), "value": shown(job.value()), "attempts": job.attempts() }),
+                json!({ "id": job.id(), "queue": bytes_json(job.queue()), "value": bytes_json(job.value()), "attempts": job.attempts() }),
             )
         })
     }
 
-    fn keep_watch(
+    fn store_watch(
         &self,
         name: String,
         op: impl Future<Output = Result<Watch>> + Unpin + Send + 'static,
     ) -> Call {
         let handles = self.clone();
-        Call::of(op, move |watch| {
-            handles.named().watches.insert(name, watch);
+        Call::start(op, move |watch| {
+            handles.registry().watches.insert(name, watch);
             value(())
         })
     }
 
     fn events(&self, name: &str, count: usize) -> Result<Outcome> {
-        let Named { watches, cursors, .. } = &mut *self.named();
+        let Registry { watches, cursors, .. } = &mut *self.registry();
         let watch = watches.get_mut(name).ok_or_else(|| unknown(name))?;
         let deadline = Instant::now() + WAIT;
         let mut events = Vec::new();
         while events.len() < count {
             let event = watch.wait_for(deadline.saturating_duration_since(Instant::now()));
-            let late = || Error::internal("too few events in time").with("events", events.len());
-            let event = event.ok_or_else(late)??;
+            let timed_out =
+                || Error::internal("timed out waiting for events").with("events", events.len());
+            let event = event.ok_or_else(timed_out)??;
             cursors.insert(name.to_owned(), event.cursor());
             events.push(event);
         }
         events.sort_by(|a, b| a.key.cmp(&b.key));
         let pairs = events
             .iter()
-            .map(|event| json!([shown(&event.key), event.value.as_deref().map(shown)]));
+            .map(|event| json!([bytes_json(&event.key), event.value.as_deref().map(bytes_json)]));
         Ok(Outcome::Value(pairs.collect()))
     }
 }
@@ -305,11 +306,11 @@ fn unknown(name: &str) -> Error {
     Error::internal("unknown handle").with("handle", name)
 }
 
-fn find<T: Clone>(named: &BTreeMap<String, T>, name: &str) -> Result<T> {
-    named.get(name).cloned().ok_or_else(|| unknown(name))
+fn find<T: Clone>(registry: &BTreeMap<String, T>, name: &str) -> Result<T> {
+    registry.get(name).cloned().ok_or_else(|| unknown(name))
 }
 
-impl Coordination {
+impl CoordinationOp {
     /// Begins the call.
     ///
     /// # Errors
@@ -339,7 +340,7 @@ impl Coordination {
                     .flag(keep_ttl, Put::keep_ttl)
                     .with(handles.fence(fence)?, Put::fence)
                     .ms(timeout_ms, Put::timeout);
-                Call::of(put, value)
+                Call::start(put, value)
             }
             Self::Delete { key, if_revision, fence, timeout_ms } => {
                 let delete = db
@@ -347,84 +348,88 @@ impl Coordination {
                     .with(if_revision, Delete::if_revision)
                     .with(handles.fence(fence)?, Delete::fence)
                     .ms(timeout_ms, Delete::timeout);
-                Call::of(delete, value)
+                Call::start(delete, value)
             }
-            Self::Ttl { key } => Call::of(db.ttl(key), |found| value(found.as_ref().map(ttl))),
+            Self::Ttl { key } => Call::start(db.ttl(key), |found| value(found.as_ref().map(ttl))),
             Self::SetTtl { key, ttl_ms, if_revision } => {
                 let set = db.set_ttl(key, ttl_ms.map(ms)).with(if_revision, SetTtl::if_revision);
-                Call::of(set, value)
+                Call::start(set, value)
             }
             Self::Lease { handle, ttl_ms, manual_renewal } => {
                 let create = db.lease(ms(ttl_ms)).flag(manual_renewal, CreateLease::manual_renewal);
-                Call::of(create, move |lease| {
-                    shared.named().leases.insert(handle, lease);
+                Call::start(create, move |lease| {
+                    shared.registry().leases.insert(handle, lease);
                     value(())
                 })
             }
-            Self::Revoke { handle } => Call::of(handles.lease(&handle)?.revoke(), value),
-            Self::Renew { handle } => {
-                Call::of(handles.held(&handle, Lease::renew, Lock::renew, Job::renew)?, value)
-            }
+            Self::Revoke { handle } => Call::start(handles.lease(&handle)?.revoke(), value),
+            Self::Renew { handle } => Call::start(
+                handles.with_handle(&handle, Lease::renew, Lock::renew, Job::renew)?,
+                value,
+            ),
             Self::Lock { handle, name, ttl_ms, wait_ms, label, manual_renewal } => {
                 let lock = lock_options(db.lock(name), ttl_ms, label, manual_renewal);
-                handles.keep_lock(handle, lock.ms(wait_ms, Acquire::timeout))
+                handles.store_lock(handle, lock.ms(wait_ms, Acquire::timeout))
             }
             Self::TryLock { handle, name, ttl_ms, label, manual_renewal } => {
                 let lock = lock_options(db.try_lock(name), ttl_ms, label, manual_renewal);
-                handles.keep_lock(handle, lock)
+                handles.store_lock(handle, lock)
             }
             Self::Campaign { handle, name, value, ttl_ms, wait_ms, manual_renewal } => {
                 let lock = lock_options(db.campaign(name, value), ttl_ms, None, manual_renewal);
-                handles.keep_lock(handle, lock.ms(wait_ms, Acquire::timeout))
+                handles.store_lock(handle, lock.ms(wait_ms, Acquire::timeout))
             }
-            Self::Leader { name } => {
-                Call::of(db.leader(name), |found| value(found.map(|entry| shown(&entry.value))))
-            }
-            Self::Release { handle } => Call::of(handles.lock(&handle)?.release(), value),
+            Self::Leader { name } => Call::start(db.leader(name), |found| {
+                value(found.map(|entry| bytes_json(&entry.value)))
+            }),
+            Self::Release { handle } => Call::start(handles.lock(&handle)?.release(), value),
             Self::IsLost { handle } => {
-                let lost = handles.held(&handle, Lease::is_lost, Lock::is_lost, Job::is_lost)?;
+                let lost =
+                    handles.with_handle(&handle, Lease::is_lost, Lock::is_lost, Job::is_lost)?;
                 Call::blocking(move || value(lost))
             }
             Self::WaitLost { handle } => {
-                let mut op = handles.held(&handle, Lease::lost, Lock::lost, Job::lost)?;
-                let late = || Err(Error::internal("it was not lost in time"));
-                Call::blocking(move || op.wait_for(WAIT).unwrap_or_else(late).and_then(value))
+                let mut op = handles.with_handle(&handle, Lease::lost, Lock::lost, Job::lost)?;
+                let timed_out = || Err(Error::internal("`wait_lost` timed out"));
+                Call::blocking(move || op.wait_for(WAIT).unwrap_or_else(timed_out).and_then(value))
             }
             Self::Watch { handle, key, prefix, initial, mark_synced, cursor, cursor_of } => {
-                let saved = cursor_of.map(|name| find(&handles.named().cursors, &name));
+                let saved = cursor_of.map(|name| find(&handles.registry().cursors, &name));
                 let watch = match (key, prefix) {
                     (Some(key), None) => db.watch(key),
                     (None, Some(prefix)) => db.watch_prefix(prefix),
-                    // Only the layer below can express this mistake.
+                    // Only the raw API can express this invalid combination.
                     (key, prefix) => {
                         let mut options = raw::WatchOptions::default();
                         [options.key, options.prefix] = [key, prefix].map(|it| Some(it?.0));
-                        return Ok(Call::of(db.raw().watch(options), |_| value(())));
+                        return Ok(Call::start(db.raw().watch(options), |_| value(())));
                     }
                 };
                 let watch = watch
                     .flag(initial, OpenWatch::initial)
                     .flag(mark_synced, OpenWatch::mark_synced)
                     .with(saved.transpose()?.or(cursor), OpenWatch::cursor);
-                handles.keep_watch(handle, watch)
+                handles.store_watch(handle, watch)
             }
-            Self::Observe { handle, name } => handles.keep_watch(handle, db.observe(name)),
+            Self::Observe { handle, name } => handles.store_watch(handle, db.observe(name)),
             Self::Events { handle, count } => Call::blocking(move || shared.events(&handle, count)),
-            Self::Claim(given) => {
-                let queue = db.queue(&given.queue);
-                match given.wait_ms {
-                    Some(wait) => handles.keep_job(given, queue.try_claim().timeout(ms(wait))),
-                    None => handles.keep_job(given, queue.claim()),
+            Self::Claim(args) => {
+                let queue = db.queue(&args.queue);
+                match args.wait_ms {
+                    Some(wait) => handles.store_job(args, queue.try_claim().timeout(ms(wait))),
+                    None => handles.store_job(args, queue.claim()),
                 }
             }
-            Self::Ack { handle } => Call::of(handles.job(&handle)?.ack(), value),
+            Self::Ack { handle } => Call::start(handles.job(&handle)?.ack(), value),
             Self::Retry { handle, delay_ms } => {
-                Call::of(handles.job(&handle)?.retry(ms(delay_ms)), value)
+                Call::start(handles.job(&handle)?.retry(ms(delay_ms)), value)
             }
-            Self::ReleaseJob { handle } => Call::of(handles.job(&handle)?.release(), value),
-            Self::FailJob { handle, error } => Call::of(handles.job(&handle)?.fail(error), value),
+            Self::ReleaseJob { handle } => Call::start(handles.job(&handle)?.release(), value),
+            Self::FailJob { handle, error } => {
+                Call::start(handles.job(&handle)?.fail(error), value)
+            }
             Self::Unwatch { handle } => {
-                handles.named().watches.remove(&handle);
+                handles.registry().watches.remove(&handle);
                 Call::blocking(|| value(()))
             }
         })

@@ -3,9 +3,9 @@
 use distkv::admin::{self, Admin};
 use serde::Deserialize;
 
-use crate::call::{Call, With, value};
+use crate::call::{BuilderExt, Call, value};
+use crate::operation::{NewNode, milli, rescale};
 use crate::value::Data;
-use crate::verb::{NewNode, milli, rescale};
 
 pub const NAMES: &[&str] = &[
     "colocate",
@@ -184,38 +184,38 @@ impl Declared {
             Declared::Colocate { prefix, segments, timeout_ms } => {
                 let prefix = prefix.0;
                 let segments = segments.unwrap_or(1);
-                Call::of(
+                Call::start(
                     admin.colocate(prefix, segments).ms(timeout_ms, distkv::call::Call::timeout),
                     value,
                 )
             }
             Declared::Colocations { timeout_ms } => {
-                Call::of(admin.colocations().ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.colocations().ms(timeout_ms, distkv::call::Call::timeout), value)
             }
-            Declared::Status {} => Call::of(admin.status(), value),
-            Declared::Members {} => Call::of(admin.members(), value),
-            Declared::Ring {} => Call::of(admin.ring(), value),
+            Declared::Status {} => Call::start(admin.status(), value),
+            Declared::Members {} => Call::start(admin.members(), value),
+            Declared::Ring {} => Call::start(admin.ring(), value),
             Declared::Plan { with, without, timeout_ms } => {
                 let with = &Vec::from_iter(with.into_iter().map(Into::into));
                 let without =
                     &without.iter().map(|id| id.parse()).collect::<distkv::Result<Vec<_>>>()?;
-                Call::of(
+                Call::start(
                     admin.plan(with, without).ms(timeout_ms, distkv::call::Call::timeout),
                     value,
                 )
             }
             Declared::Leave { node, timeout_ms } => {
-                Call::of(admin.leave(node).ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.leave(node).ms(timeout_ms, distkv::call::Call::timeout), value)
             }
-            Declared::CancelLeave { node, timeout_ms } => Call::of(
+            Declared::CancelLeave { node, timeout_ms } => Call::start(
                 admin.cancel_leave(node).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
-            Declared::Remove { node, force, timeout_ms } => Call::of(
+            Declared::Remove { node, force, timeout_ms } => Call::start(
                 admin.remove(node, force).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
-            Declared::Transfer { partition, node, timeout_ms } => Call::of(
+            Declared::Transfer { partition, node, timeout_ms } => Call::start(
                 admin.transfer(partition, node).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
@@ -234,34 +234,41 @@ impl Declared {
                     dead_node_timeout_ms,
                     max_dead_milli: max_dead_fraction.map(milli),
                 };
-                Call::of(admin.tune(change).ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.tune(change).ms(timeout_ms, distkv::call::Call::timeout), value)
             }
             Declared::RequireHealthy { timeout_ms } => {
-                Call::of(admin.health().ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.health().ms(timeout_ms, distkv::call::Call::timeout), value)
             }
-            Declared::HealthReport { timeout_ms } => {
-                Call::of(admin.health_report().ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
-            Declared::RequireOkToStop { node, timeout_ms } => {
-                Call::of(admin.ok_to_stop(node).ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
-            Declared::UpgradeStatus { timeout_ms } => {
-                Call::of(admin.upgrade_status().ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
-            Declared::FinalizeUpgrade { timeout_ms } => Call::of(
+            Declared::HealthReport { timeout_ms } => Call::start(
+                admin.health_report().ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
+            Declared::RequireOkToStop { node, timeout_ms } => Call::start(
+                admin.ok_to_stop(node).ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
+            Declared::UpgradeStatus { timeout_ms } => Call::start(
+                admin.upgrade_status().ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
+            Declared::FinalizeUpgrade { timeout_ms } => Call::start(
                 admin.finalize_upgrade().ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
             Declared::Scaling { timeout_ms } => {
-                Call::of(admin.scaling().ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.scaling().ms(timeout_ms, distkv::call::Call::timeout), value)
             }
             Declared::Rescale { replication_factor, auto_split, split_size, timeout_ms } => {
                 let change = rescale(replication_factor, auto_split, split_size);
-                Call::of(admin.rescale(change).ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(
+                    admin.rescale(change).ms(timeout_ms, distkv::call::Call::timeout),
+                    value,
+                )
             }
-            Declared::Split { partition, timeout_ms } => {
-                Call::of(admin.split(partition).ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
+            Declared::Split { partition, timeout_ms } => Call::start(
+                admin.split(partition).ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
             Declared::PlanScaling {
                 with,
                 without,
@@ -274,7 +281,7 @@ impl Declared {
                 let without =
                     &without.iter().map(|id| id.parse()).collect::<distkv::Result<Vec<_>>>()?;
                 let change = rescale(replication_factor, auto_split, split_size);
-                Call::of(
+                Call::start(
                     admin
                         .plan_scaling(with, without, change)
                         .ms(timeout_ms, distkv::call::Call::timeout),
@@ -282,29 +289,31 @@ impl Declared {
                 )
             }
             Declared::AddUser { user, timeout_ms } => {
-                Call::of(admin.add_user(user).ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.add_user(user).ms(timeout_ms, distkv::call::Call::timeout), value)
             }
-            Declared::RemoveUser { user, timeout_ms } => {
-                Call::of(admin.remove_user(user).ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
+            Declared::RemoveUser { user, timeout_ms } => Call::start(
+                admin.remove_user(user).ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
             Declared::AddRole { role, timeout_ms } => {
-                Call::of(admin.add_role(role).ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.add_role(role).ms(timeout_ms, distkv::call::Call::timeout), value)
             }
-            Declared::RemoveRole { role, timeout_ms } => {
-                Call::of(admin.remove_role(role).ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
-            Declared::GrantRole { user, role, timeout_ms } => Call::of(
+            Declared::RemoveRole { role, timeout_ms } => Call::start(
+                admin.remove_role(role).ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
+            Declared::GrantRole { user, role, timeout_ms } => Call::start(
                 admin.grant_role(user, role).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
-            Declared::RevokeRole { user, role, timeout_ms } => Call::of(
+            Declared::RevokeRole { user, role, timeout_ms } => Call::start(
                 admin.revoke_role(user, role).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
             Declared::GrantPrefix { role, prefix, permission, timeout_ms } => {
                 let prefix = prefix.0;
                 let permission = permission.parse()?;
-                Call::of(
+                Call::start(
                     admin
                         .grant_prefix(role, prefix, permission)
                         .ms(timeout_ms, distkv::call::Call::timeout),
@@ -313,20 +322,21 @@ impl Declared {
             }
             Declared::RevokePrefix { role, prefix, timeout_ms } => {
                 let prefix = prefix.0;
-                Call::of(
+                Call::start(
                     admin.revoke_prefix(role, prefix).ms(timeout_ms, distkv::call::Call::timeout),
                     value,
                 )
             }
-            Declared::CreateToken { user, timeout_ms } => Call::of(
+            Declared::CreateToken { user, timeout_ms } => Call::start(
                 admin.create_token(user).ms(timeout_ms, distkv::call::Call::timeout),
                 value,
             ),
-            Declared::RevokeToken { id, timeout_ms } => {
-                Call::of(admin.revoke_token(id).ms(timeout_ms, distkv::call::Call::timeout), value)
-            }
+            Declared::RevokeToken { id, timeout_ms } => Call::start(
+                admin.revoke_token(id).ms(timeout_ms, distkv::call::Call::timeout),
+                value,
+            ),
             Declared::AccessList { timeout_ms } => {
-                Call::of(admin.access_list().ms(timeout_ms, distkv::call::Call::timeout), value)
+                Call::start(admin.access_list().ms(timeout_ms, distkv::call::Call::timeout), value)
             }
         })
     }

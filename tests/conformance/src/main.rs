@@ -2,16 +2,16 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
-mod atomic;
 mod call;
 mod coordination;
 mod declared;
+mod operation;
 mod queue;
 mod script;
 mod settings;
-mod stage;
+mod test_env;
+mod transaction;
 mod value;
-mod verb;
 mod worker;
 
 use std::path::PathBuf;
@@ -20,18 +20,18 @@ use std::process::ExitCode;
 use clap::Parser;
 use script::Mode;
 
-/// Replays scripts of behaviour.
+/// Runs conformance scripts.
 #[derive(Parser)]
-struct CommandLine {
-    /// The folder that has the scripts
+struct Args {
+    /// The script directory
     scripts: PathBuf,
-    /// Names of scripts, without `.json`; none means all
+    /// Script names without `.json` (default: all)
     names: Vec<String>,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let scripts = match script::read(&line.scripts, &line.names) {
+    let args = Args::parse();
+    let scripts = match script::read(&args.scripts, &args.names) {
         Ok(scripts) => scripts,
         Err(error) => {
             eprintln!("{error}");
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     let (mut passed, mut failed) = (0, 0);
     for (name, script) in &scripts {
         for mode in Mode::ALL.into_iter().filter(|mode| script.modes.contains(mode)) {
-            match stage::play(script, mode) {
+            match test_env::run(script, mode) {
                 Ok(()) => {
                     println!("ok {name} {}", mode.name());
                     passed += 1;

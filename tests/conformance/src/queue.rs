@@ -4,13 +4,13 @@ use distkv::Db;
 use distkv::call::{Call as Timed, Enqueue, EnqueueMany, EnqueueOnce};
 use serde::Deserialize;
 
-use crate::call::{Call, With, value};
+use crate::call::{BuilderExt, Call, value};
 use crate::value::Data;
 use crate::worker::Worker;
 
 #[derive(Debug, Deserialize)]
 #[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
-pub enum OfQueue {
+pub enum QueueOp {
     Enqueue {
         queue: Data,
         value: Data,
@@ -60,17 +60,17 @@ pub enum OfQueue {
     },
 }
 
-impl OfQueue {
+impl QueueOp {
     /// Begins the call.
     pub fn begin(self, db: &Db) -> Call {
         match self {
             Self::Enqueue { queue, value: job, delay_ms, timeout_ms } => {
                 let put = db.queue(queue).put(job).ms(delay_ms, Enqueue::delay);
-                Call::of(put.ms(timeout_ms, Enqueue::timeout), value)
+                Call::start(put.ms(timeout_ms, Enqueue::timeout), value)
             }
             Self::EnqueueMany { queue, values, delay_ms, timeout_ms } => {
                 let put = db.queue(queue).put_many(values).ms(delay_ms, EnqueueMany::delay);
-                Call::of(put.ms(timeout_ms, EnqueueMany::timeout), value)
+                Call::start(put.ms(timeout_ms, EnqueueMany::timeout), value)
             }
             Self::EnqueueOnce { queue, value: job, key, window_ms, delay_ms, timeout_ms } => {
                 let put = db
@@ -78,27 +78,27 @@ impl OfQueue {
                     .put_once(job, key)
                     .ms(window_ms, EnqueueOnce::window)
                     .ms(delay_ms, EnqueueOnce::delay);
-                Call::of(put.ms(timeout_ms, EnqueueOnce::timeout), value)
+                Call::start(put.ms(timeout_ms, EnqueueOnce::timeout), value)
             }
-            Self::Work(worker) => Call::of(Box::pin(worker.run(db.clone())), value),
+            Self::Work(worker) => Call::start(Box::pin(worker.run(db.clone())), value),
             Self::Queues { timeout_ms } => {
-                Call::of(db.queues().ms(timeout_ms, Timed::timeout), value)
+                Call::start(db.queues().ms(timeout_ms, Timed::timeout), value)
             }
             Self::QueueStats { queue, timeout_ms } => {
-                Call::of(db.queue(queue).stats().ms(timeout_ms, Timed::timeout), value)
+                Call::start(db.queue(queue).stats().ms(timeout_ms, Timed::timeout), value)
             }
             Self::DeadJobs { queue, limit, timeout_ms } => {
                 let dead = db.queue(queue).dead(limit.unwrap_or(100));
-                Call::of(dead.ms(timeout_ms, Timed::timeout), value)
+                Call::start(dead.ms(timeout_ms, Timed::timeout), value)
             }
             Self::RequeueJob { queue, id, timeout_ms } => {
-                Call::of(db.queue(queue).requeue(id).ms(timeout_ms, Timed::timeout), value)
+                Call::start(db.queue(queue).requeue(id).ms(timeout_ms, Timed::timeout), value)
             }
             Self::RequeueDeadJobs { queue, timeout_ms } => {
-                Call::of(db.queue(queue).requeue_all().ms(timeout_ms, Timed::timeout), value)
+                Call::start(db.queue(queue).requeue_all().ms(timeout_ms, Timed::timeout), value)
             }
             Self::DeleteJob { queue, id, timeout_ms } => {
-                Call::of(db.queue(queue).delete(id).ms(timeout_ms, Timed::timeout), value)
+                Call::start(db.queue(queue).delete(id).ms(timeout_ms, Timed::timeout), value)
             }
         }
     }

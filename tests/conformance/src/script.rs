@@ -12,15 +12,15 @@ use serde_json::{Map, Value};
 pub enum Mode {
     /// Through the client of the node in this process.
     Embedded,
-    /// Through a client that is connected to it.
+    /// Through a network client.
     Thin,
 }
 
 impl Mode {
-    /// Both, in the order in which scripts are played.
+    /// All modes, in execution order.
     pub const ALL: [Mode; 2] = [Mode::Embedded, Mode::Thin];
 
-    /// Its name in what is printed.
+    /// The name used in the output.
     pub fn name(self) -> &'static str {
         match self {
             Mode::Embedded => "embedded",
@@ -29,13 +29,13 @@ impl Mode {
     }
 }
 
-/// What a language may lack. This one lacks nothing.
+/// An optional capability of a binding. Rust has all of them.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Need {
-    /// Being called back by the library when a call is finished.
+pub enum Capability {
+    /// Completion callbacks.
     Callbacks,
-    /// Cancelling one call from outside.
+    /// Cancellation of a single call.
     Cancelling,
 }
 
@@ -43,56 +43,56 @@ pub enum Need {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Script {
-    /// What it shows.
+    /// The description.
     #[serde(rename = "about")]
     pub _about: String,
-    /// Arguments of `open` for its own node.
+    /// Arguments of `open` for the default node.
     #[serde(default)]
     pub node: Map<String, Value>,
-    /// The modes it is for.
-    #[serde(default = "both")]
+    /// The modes to run in.
+    #[serde(default = "all_modes")]
     pub modes: Vec<Mode>,
-    /// What it needs of a language.
+    /// The required capabilities.
     #[serde(default, rename = "needs")]
-    pub _needs: Vec<Need>,
-    /// What is done, one after the other.
+    pub _needs: Vec<Capability>,
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
-fn both() -> Vec<Mode> {
+fn all_modes() -> Vec<Mode> {
     Mode::ALL.to_vec()
 }
 
-/// One call, and what is to come of it.
+/// One call and its expected result.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// The verb.
+    /// The operation name.
     pub call: String,
-    /// The node, client or call under way that it is for.
+    /// The target node, client or in-flight call.
     #[serde(default = "client")]
     pub on: String,
-    /// Its arguments.
+    /// The arguments.
     #[serde(default)]
     pub with: Map<String, Value>,
-    /// What it is to return. `Some(Value::Null)` is an expectation, too.
-    #[serde(default, deserialize_with = "given")]
+    /// The expected result. `Some(Value::Null)` expects null.
+    #[serde(default, deserialize_with = "deserialize_some")]
     pub gives: Option<Value>,
-    /// How it is to fail.
-    pub fails: Option<Failure>,
-    /// The name for what it opens.
+    /// The expected error.
+    pub fails: Option<ExpectedError>,
+    /// The name for the opened node or client.
     #[serde(rename = "as")]
     pub name: Option<String>,
-    /// Whether it may take some attempts.
+    /// Whether to retry until the step passes.
     #[serde(default)]
     pub eventually: bool,
-    /// How many times it is made at once.
+    /// The number of concurrent calls.
     pub at_once: Option<usize>,
-    /// The name for the call if it is only begun.
+    /// Starts the call under this name without waiting for it.
     pub start: Option<String>,
-    /// Where the call is made, if not here.
-    pub inside: Option<Place>,
-    /// Why it is there.
+    /// A special context to make the call in.
+    pub inside: Option<CallContext>,
+    /// A comment.
     #[serde(rename = "why")]
     pub _why: Option<String>,
 }
@@ -101,51 +101,51 @@ fn client() -> String {
     "client".into()
 }
 
-/// Tells `null` from nothing.
-fn given<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Option<Value>, D::Error> {
+/// Distinguishes `null` from a missing field.
+fn deserialize_some<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Option<Value>, D::Error> {
     Value::deserialize(from).map(Some)
 }
 
-/// Where a call may be made.
+/// The context that a call is made in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Place {
+pub enum CallContext {
     /// Inside a callback of the library.
     Callback,
 }
 
-/// How a call is to fail. What is not named is not compared.
+/// An expected error. Omitted fields are not compared.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Failure {
-    /// The kind, or several of which it is one.
+pub struct ExpectedError {
+    /// The accepted kinds.
     pub kind: Option<Kinds>,
     /// Whether the same call may succeed if made again.
     pub retryable: Option<bool>,
     /// Whether it may have been applied.
     pub maybe_applied: Option<bool>,
-    /// The revision that it carries.
+    /// The error's revision.
     pub revision: Option<Value>,
     /// The index of the check that failed.
     pub check: Option<usize>,
-    /// What stands in the message.
+    /// Required substrings of the message.
     #[serde(default)]
     pub names: Vec<String>,
 }
 
-/// Kinds of errors, by their names.
+/// Error kind names.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub enum Kinds {
-    /// This one.
+    /// Exactly this kind.
     One(String),
-    /// One of these.
+    /// Any of these kinds.
     Any(Vec<String>),
 }
 
 impl Kinds {
-    /// Whether a kind is among them.
-    pub fn has(&self, kind: &str) -> bool {
+    /// Whether `kind` is accepted.
+    pub fn contains(&self, kind: &str) -> bool {
         match self {
             Kinds::One(name) => name == kind,
             Kinds::Any(names) => names.iter().any(|name| name == kind),
@@ -153,14 +153,14 @@ impl Kinds {
     }
 }
 
-/// The scripts of a folder by their names: those asked for, or all.
+/// Loads the selected scripts from a directory, or all if none are selected.
 ///
 /// # Errors
-/// What is wrong with the folder, or with one of the scripts.
-pub fn read(folder: &Path, wanted: &[String]) -> Result<BTreeMap<String, Script>, String> {
+/// The directory or a script cannot be read or parsed.
+pub fn read(folder: &Path, selected: &[String]) -> Result<BTreeMap<String, Script>, String> {
     let failed =
         |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let mut names = wanted.to_vec();
+    let mut names = selected.to_vec();
     if names.is_empty() {
         for entry in std::fs::read_dir(folder).map_err(|error| failed(folder, &error))? {
             let path = entry.map_err(|error| failed(folder, &error))?.path();

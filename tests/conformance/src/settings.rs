@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use distkv::{Builder, SettingValue};
 use serde::Deserialize;
 
-use crate::call::With;
+use crate::call::BuilderExt;
 
-/// What a node is opened with.
+/// Node settings.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {

@@ -1,5 +1,4 @@
-//! Values of a script, and whether a result is what was expected. Results are JSON as well, in which bytes are
-//! `{"hex": ".."}`.
+//! Script values and result matching. Results are JSON, with bytes encoded as `{"hex": ".."}`.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +6,10 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-/// What a script has saved, by name.
+/// A script's saved values, by name.
 pub type Saved = BTreeMap<String, Value>;
 
-/// Bytes in any of the forms that a script may give them.
+/// Bytes in any of the script encodings.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(try_from = "Form")]
 pub struct Data(pub Bytes);
@@ -41,15 +40,15 @@ impl TryFrom<Form> for Data {
     }
 }
 
-/// Bytes as a result.
-pub fn shown(bytes: &[u8]) -> Value {
+/// Encodes bytes as a JSON result.
+pub fn bytes_json(bytes: &[u8]) -> Value {
     json!({ "hex": hex::encode(bytes) })
 }
 
-/// Puts in what stands for something else: `{"saved": ..}` and `{"directory": ..}`.
+/// Substitutes the placeholders `{"saved": ..}` and `{"directory": ..}`.
 ///
 /// # Errors
-/// A name under which nothing was saved; what `directory` meets.
+/// An unknown saved name, or an error from `directory`.
 pub fn resolve(
     value: &Value,
     saved: &Saved,
@@ -57,8 +56,8 @@ pub fn resolve(
 ) -> Result<Value, String> {
     match value {
         Value::Array(list) => list.iter().map(|value| resolve(value, saved, directory)).collect(),
-        Value::Object(fields) => match word(fields) {
-            Some(("saved", Value::String(name))) => recall(saved, name).cloned(),
+        Value::Object(fields) => match keyword(fields) {
+            Some(("saved", Value::String(name))) => lookup(saved, name).cloned(),
             Some(("directory", Value::String(name))) => Ok(Value::String(directory(name)?)),
             _ => fields
                 .iter()
@@ -69,34 +68,34 @@ pub fn resolve(
     }
 }
 
-/// Compares a result with what a script says of it, and saves what it wants saved.
+/// Matches a result against the expected pattern, and stores values marked with `save`.
 ///
 /// # Errors
-/// What differs, or a word that has no meaning.
+/// A mismatch or an invalid keyword.
 pub fn compare(expected: &Value, got: &Value, saved: &mut Saved) -> Result<(), String> {
-    let differs = || Err(format!("gives {}, not {}", short(got), short(expected)));
-    let agrees = match (expected, got) {
+    let mismatch = || Err(format!("got {}, expected {}", truncate(got), truncate(expected)));
+    let matched = match (expected, got) {
         (Value::Array(expected), Value::Array(got)) if expected.len() == got.len() => {
             let mut pairs = expected.iter().zip(got);
             return pairs.try_for_each(|(expected, got)| compare(expected, got, saved));
         }
         (Value::Array(_), _) => false,
         (Value::Number(expected), Value::Number(got)) => expected.as_f64() == got.as_f64(),
-        (Value::Object(fields), _) => match word(fields) {
+        (Value::Object(fields), _) => match keyword(fields) {
             Some(("save", Value::String(name))) if !got.is_null() => {
                 saved.insert(name.clone(), got.clone());
                 true
             }
             Some(("saved", Value::String(name))) => {
-                let expected = recall(saved, name)?.clone();
+                let expected = lookup(saved, name)?.clone();
                 return compare(&expected, got, saved);
             }
-            Some(("above", least)) => {
-                let least = match least.get("saved").and_then(Value::as_str) {
-                    Some(name) => recall(saved, name)?,
-                    None => least,
+            Some(("above", bound)) => {
+                let bound = match bound.get("saved").and_then(Value::as_str) {
+                    Some(name) => lookup(saved, name)?,
+                    None => bound,
                 };
-                matches!((got.as_f64(), least.as_f64()), (Some(got), Some(least)) if got > least)
+                matches!((got.as_f64(), bound.as_f64()), (Some(got), Some(bound)) if got > bound)
             }
             Some(("count", count)) => {
                 got.as_array().is_some_and(|list| count.as_u64() == Some(list.len() as u64))
@@ -106,50 +105,54 @@ pub fn compare(expected: &Value, got: &Value, saved: &mut Saved) -> Result<(), S
                 list.iter().any(|got| compare(one, got, saved).is_ok())
             }
             Some(("save", _)) => false,
-            Some((word, _)) => {
-                return Err(format!("`{word}` has another form, or no meaning here"));
+            Some((keyword, _)) => {
+                return Err(format!("`{keyword}` is malformed or not allowed here"));
             }
             None if fields.contains_key("hex") || fields.contains_key("text") => {
                 same_bytes(expected, got)
             }
-            None => return record(fields, got, saved),
+            None => return compare_fields(fields, got, saved),
         },
         (Value::String(_), _) => same_bytes(expected, got),
         _ => expected == got,
     };
-    if agrees { Ok(()) } else { differs() }
+    if matched { Ok(()) } else { mismatch() }
 }
 
-fn record(fields: &Map<String, Value>, got: &Value, saved: &mut Saved) -> Result<(), String> {
+fn compare_fields(
+    fields: &Map<String, Value>,
+    got: &Value,
+    saved: &mut Saved,
+) -> Result<(), String> {
     for (name, expected) in fields {
         let Some(got) = got.get(name) else {
-            return Err(format!("gives {}, which has no `{name}`", short(got)));
+            return Err(format!("got {}, which has no `{name}`", truncate(got)));
         };
-        compare(expected, got, saved).map_err(|differs| format!("`{name}` {differs}"))?;
+        compare(expected, got, saved).map_err(|mismatch| format!("`{name}`: {mismatch}"))?;
     }
     Ok(())
 }
 
 fn same_bytes(expected: &Value, got: &Value) -> bool {
     let bytes = |value: &Value| Data::deserialize(value).map(|data| data.0);
-    // The JSON of a record has bytes as a list of numbers.
+    // Serialized records encode bytes as an array of numbers.
     let got = bytes(got).or_else(|_| Vec::<u8>::deserialize(got).map(Bytes::from));
     matches!((bytes(expected), got), (Ok(expected), Ok(got)) if expected == got)
 }
 
-/// The word with a meaning of its own, where an object has nothing but that.
-fn word(fields: &Map<String, Value>) -> Option<(&str, &Value)> {
-    let words = ["saved", "save", "above", "count", "some", "directory"];
+/// The keyword and its argument, if that is the object's only field.
+fn keyword(fields: &Map<String, Value>) -> Option<(&str, &Value)> {
+    let keywords = ["saved", "save", "above", "count", "some", "directory"];
     let (name, value) = fields.iter().next().filter(|_| fields.len() == 1)?;
-    words.contains(&name.as_str()).then_some((name, value))
+    keywords.contains(&name.as_str()).then_some((name, value))
 }
 
-fn recall<'a>(saved: &'a Saved, name: &str) -> Result<&'a Value, String> {
+fn lookup<'a>(saved: &'a Saved, name: &str) -> Result<&'a Value, String> {
     saved.get(name).ok_or_else(|| format!("nothing was saved as `{name}`"))
 }
 
-/// The beginning of a value, which may be of many megabytes.
-fn short(value: &Value) -> String {
+/// Truncates a possibly large value for an error message.
+fn truncate(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(200) {
         Some((end, _)) => format!("{}..", text.get(..end).unwrap_or_default()),
@@ -161,14 +164,14 @@ fn short(value: &Value) -> String {
 mod tests {
     use super::*;
 
-    fn agree(expected: &Value, got: &Value) -> bool {
+    fn is_match(expected: &Value, got: &Value) -> bool {
         let mut saved = Saved::from([("three".into(), json!(3))]);
         compare(expected, got, &mut saved).is_ok()
     }
 
     #[test]
-    fn a_result_is_compared_by_what_is_named() {
-        let record = json!({"value": shown(b"x"), "revision": 4, "zone": null});
+    fn only_listed_fields_are_compared() {
+        let record = json!({"value": bytes_json(b"x"), "revision": 4, "zone": null});
         for right in [
             json!({"value": "x"}),
             json!({"value": {"hex": "78"}, "revision": 4}),
@@ -178,7 +181,7 @@ mod tests {
             json!({"revision": {"save": "r"}}),
             json!({}),
         ] {
-            assert!(agree(&right, &record), "{right}");
+            assert!(is_match(&right, &record), "{right}");
         }
         for wrong in [
             json!({"value": "y"}),
@@ -192,20 +195,20 @@ mod tests {
             json!([]),
             json!(null),
         ] {
-            assert!(!agree(&wrong, &record), "{wrong}");
+            assert!(!is_match(&wrong, &record), "{wrong}");
         }
     }
 
     #[test]
-    fn a_list_is_compared_one_by_one_unless_it_says_otherwise() {
-        let list = json!([shown(b"a"), null, 3]);
+    fn lists_match_by_element_or_by_keyword() {
+        let list = json!([bytes_json(b"a"), null, 3]);
         for right in [
             json!(["a", null, 3]),
             json!({"count": 3}),
             json!({"some": null}),
             json!({"some": {"above": 2}}),
         ] {
-            assert!(agree(&right, &list), "{right}");
+            assert!(is_match(&right, &list), "{right}");
         }
         for wrong in [
             json!(["a", null]),
@@ -214,7 +217,7 @@ mod tests {
             json!({"some": "b"}),
             json!({"directory": "d"}),
         ] {
-            assert!(!agree(&wrong, &list), "{wrong}");
+            assert!(!is_match(&wrong, &list), "{wrong}");
         }
     }
 }

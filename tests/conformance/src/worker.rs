@@ -8,10 +8,10 @@ use distkv::call::Work;
 use distkv::{Db, Error, Job, Result};
 use serde::Deserialize;
 
-use crate::call::With;
+use crate::call::BuilderExt;
 use crate::value::Data;
 
-/// Its arguments.
+/// The arguments of `work`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Worker {

@@ -22,7 +22,7 @@ use distkv_abi::update::*;
 use distkv_abi::version::DISTKV_API_VERSION;
 
 use crate::Input;
-use crate::arguments::{Keys, address, change, count_call, slice, text};
+use crate::arguments::{Keys, address, change, noop_callback, slice, text};
 use crate::settings::set;
 
 #[path = "abi_coordination.rs"]
@@ -30,7 +30,7 @@ mod coordination;
 #[path = "abi_transactions.rs"]
 mod transactions;
 
-/// The handles that the calls of one input have made.
+/// The handles created by one input.
 #[derive(Default)]
 struct Handles {
     options: Vec<*mut distkv_options>,
@@ -43,7 +43,7 @@ struct Handles {
     nodes: Vec<*mut distkv_node>,
 }
 
-/// Every call comes back and says how it went; none is a defect; and the node lives.
+/// Checks that every call returns, none fails with `DISTKV_INTERNAL`, and the node still serves afterwards.
 pub fn abi(input: &[u8]) {
     let mut input = Input::new(input);
     let mut handles = Handles::default();
@@ -51,7 +51,7 @@ pub fn abi(input: &[u8]) {
     while !input.is_empty() {
         handles.step(&mut input);
     }
-    handles.end();
+    handles.free_all();
     let client = client();
     let (key, mut value) = (distkv_slice { data: b"alive".as_ptr(), len: 5 }, ptr::null_mut());
     let mut found = false;
@@ -67,22 +67,22 @@ pub fn abi(input: &[u8]) {
     assert_eq!((code(got), found, distkv_bytes_len(value)), (DISTKV_OK, true, 5));
     distkv_bytes_free(value);
     distkv_client_free(client);
-    if INPUTS.fetch_add(1, Ordering::Relaxed) % LIFE == LIFE - 1 {
+    if INPUTS.fetch_add(1, Ordering::Relaxed) % INPUTS_PER_NODE == INPUTS_PER_NODE - 1 {
         distkv_node_free(NODE.swap(ptr::null_mut(), Ordering::Relaxed));
     }
 }
 
-/// The node that all calls are about.
+/// The node under test, shared between inputs.
 static NODE: AtomicPtr<distkv_node> = AtomicPtr::new(ptr::null_mut());
 static INPUTS: AtomicUsize = AtomicUsize::new(0);
-/// How many inputs one node serves. Each comes with new clients, and it remembers what it has answered them for minutes.
-const LIFE: usize = 500;
+/// The node is replaced periodically: each input opens new clients, whose responses it caches for minutes.
+const INPUTS_PER_NODE: usize = 500;
 
-/// In memory, and open until it is replaced by another one.
+/// Returns the shared in-memory node, starting it if necessary.
 fn node() -> *mut distkv_node {
-    let known = NODE.load(Ordering::Relaxed);
-    if !known.is_null() {
-        return known;
+    let running = NODE.load(Ordering::Relaxed);
+    if !running.is_null() {
+        return running;
     }
     let (options, mut node) = (distkv_options_new(), ptr::null_mut());
     assert_eq!(code(distkv_options_set_partitions(options, 2)), DISTKV_OK);
@@ -98,11 +98,11 @@ fn client() -> *mut distkv_client {
     client
 }
 
-/// The code of an error, which is freed. None may be a defect.
+/// Frees an error and returns its code, which must not be `DISTKV_INTERNAL`.
 pub fn code(error: *mut distkv_error) -> c_int {
     let code = distkv_error_code(error);
     assert!((DISTKV_OK..=DISTKV_SESSION_EXPIRED).contains(&code), "no such code: {code}");
-    assert_ne!(code, DISTKV_INTERNAL, "a call has met a defect");
+    assert_ne!(code, DISTKV_INTERNAL, "internal error");
     assert_eq!(code == DISTKV_OK, error.is_null());
     assert!(!distkv_error_message(error).is_null());
     distkv_error_retryable(error);
@@ -112,26 +112,33 @@ pub fn code(error: *mut distkv_error) -> c_int {
     code
 }
 
-/// One of these, or none.
+/// Picks a handle, or null.
 fn pick<T>(handles: &[*mut T], input: &mut Input<'_>) -> *mut T {
     let at = usize::from(input.byte()).checked_sub(1);
     let at = at.and_then(|at| at.checked_rem(handles.len()));
     at.and_then(|at| handles.get(at)).copied().unwrap_or(ptr::null_mut())
 }
 
-/// Takes one of these out, to be freed.
+/// Picks a handle and removes it from the list, for the caller to free.
 fn take<T>(handles: &mut Vec<*mut T>, input: &mut Input<'_>) -> *mut T {
     let taken = pick(handles, input);
     handles.retain(|handle| *handle != taken);
     taken
 }
 
-/// Keeps what a call has made; after an error there must be nothing.
-fn keep<T>(handles: &mut Vec<*mut T>, made: *mut T, error: *mut distkv_error) {
-    assert!(code(error) == DISTKV_OK || made.is_null(), "an error, and a result");
-    if !made.is_null() {
-        handles.push(made);
+/// Stores a call's output handle, which must be null after an error.
+fn keep<T>(handles: &mut Vec<*mut T>, created: *mut T, error: *mut distkv_error) {
+    assert!(code(error) == DISTKV_OK || created.is_null(), "a failed call returned a handle");
+    if !created.is_null() {
+        handles.push(created);
     }
+}
+
+/// Makes a call that outputs a handle, and stores that as [`keep`] does.
+fn create<T>(handles: &mut Vec<*mut T>, call: impl FnOnce(*mut *mut T) -> *mut distkv_error) {
+    let mut created = ptr::null_mut();
+    let error = call(&raw mut created);
+    keep(handles, created, error);
 }
 
 impl Handles {
@@ -151,10 +158,10 @@ impl Handles {
             5 => self.read_many(input),
             6 => self.change_many(input),
             7 => self.scan(input),
-            8 => self.look(input),
+            8 => self.inspect_results(input),
             9 | 10 => self.wait(input),
             11 => self.take_result(input),
-            12 => self.ask(input),
+            12 => self.query_cluster(input),
             13 => self.administer(input),
             14 => self.open(input),
             _ => self.close(input),
@@ -184,8 +191,8 @@ impl Handles {
             3 => return self.futures.push(distkv_client_put_async(client, key, value, options)),
             4 => return self.futures.push(distkv_client_delete_async(client, key, options)),
             _ => {
-                let (change, release) = (change(input), Some(count_call as extern "C" fn(_)));
-                let (client, none) = (client, ptr::null_mut());
+                let (change, release) = (change(input), Some(noop_callback as extern "C" fn(_)));
+                let none = ptr::null_mut();
                 let future =
                     distkv_client_update_async(client, key, change, release, none, options);
                 return self.futures.push(future);
@@ -202,8 +209,9 @@ impl Handles {
             return self.futures.push(distkv_client_get_async(client, key, options));
         }
         let (mut found, mut value, mut revision) = (true, ptr::null_mut(), 7);
-        let (found_at, value_at, revision_at) = (&raw mut found, &raw mut value, &raw mut revision);
-        let error = distkv_client_get(client, key, options, found_at, value_at, revision_at);
+        let (found_ptr, value_ptr, revision_ptr) =
+            (&raw mut found, &raw mut value, &raw mut revision);
+        let error = distkv_client_get(client, key, options, found_ptr, value_ptr, revision_ptr);
         assert!(error.is_null() || (!found && revision == 0));
         keep(&mut self.values, value, error);
     }
@@ -215,10 +223,9 @@ impl Handles {
             let future = distkv_client_get_many_async(client, keys.first(), keys.count, options);
             return self.futures.push(future);
         }
-        let mut answers = ptr::null_mut();
-        let error =
-            distkv_client_get_many(client, keys.first(), keys.count, options, &raw mut answers);
-        keep(&mut self.answers, answers, error);
+        create(&mut self.answers, |out| {
+            distkv_client_get_many(client, keys.first(), keys.count, options, out)
+        });
     }
 
     fn change_many(&mut self, input: &mut Input<'_>) {
@@ -230,27 +237,16 @@ impl Handles {
             2 => distkv_batch_delete(batch, slice(input)),
             3 => distkv_client_batch(client, batch, options, &raw mut answers),
             4 => return self.futures.push(distkv_client_batch_async(client, batch, options)),
-            async_or_not => {
+            variant => {
                 let keys = Keys::new(input);
-                let values = if input.flag() { ptr::null() } else { keys.first() };
-                if async_or_not == 5 {
-                    let future = distkv_client_put_many_async(
-                        client,
-                        keys.first(),
-                        values,
-                        keys.count,
-                        options,
-                    );
+                let (first, count) = (keys.first(), keys.count);
+                let values = if input.flag() { ptr::null() } else { first };
+                if variant == 5 {
+                    let future =
+                        distkv_client_put_many_async(client, first, values, count, options);
                     return self.futures.push(future);
                 }
-                distkv_client_put_many(
-                    client,
-                    keys.first(),
-                    values,
-                    keys.count,
-                    options,
-                    &raw mut answers,
-                )
+                distkv_client_put_many(client, first, values, count, options, &raw mut answers)
             }
         };
         keep(&mut self.answers, answers, error);
@@ -258,43 +254,36 @@ impl Handles {
 
     fn scan(&mut self, input: &mut Input<'_>) {
         let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (scan, mut opened, mut answers) =
-            (pick(&self.scans, input), ptr::null_mut(), ptr::null_mut());
+        let scan = pick(&self.scans, input);
         match input.byte() % 5 {
-            0 => {
-                let error = distkv_client_scan(client, options, &raw mut opened);
-                keep(&mut self.scans, opened, error);
-            }
+            0 => create(&mut self.scans, |out| distkv_client_scan(client, options, out)),
             1 => {
                 let (mut found, mut revision) = (true, 7);
-                let nothing = distkv_slice { data: ptr::null(), len: 0 };
-                let (mut key, mut value) = (nothing, nothing);
-                let (key_at, value_at) = (&raw mut key, &raw mut value);
+                let empty = distkv_slice { data: ptr::null(), len: 0 };
+                let (mut key, mut value) = (empty, empty);
+                let (key_ptr, value_ptr) = (&raw mut key, &raw mut value);
                 let error =
-                    distkv_scan_next(scan, &raw mut found, key_at, value_at, &raw mut revision);
+                    distkv_scan_next(scan, &raw mut found, key_ptr, value_ptr, &raw mut revision);
                 assert!(error.is_null() || (!found && key.len == 0 && value.len == 0));
                 code(error);
             }
-            2 => {
-                let error = distkv_scan_next_many(scan, &raw mut answers);
-                keep(&mut self.answers, answers, error);
-            }
+            2 => create(&mut self.answers, |out| distkv_scan_next_many(scan, out)),
             3 => self.futures.push(distkv_scan_next_many_async(scan)),
             _ => drop(code(distkv_scan_close(scan))),
         }
     }
 
-    /// Looks at results, behind their end as well.
-    fn look(&self, input: &mut Input<'_>) {
+    /// Calls the result accessors, also with out-of-range indexes.
+    fn inspect_results(&self, input: &mut Input<'_>) {
         let (answers, at) = (pick(&self.answers, input), input.number() as usize);
-        let there = at < distkv_answers_len(answers);
+        let in_range = at < distkv_answers_len(answers);
         code(distkv_answers_error(answers, at));
-        assert!(there || distkv_answers_key(answers, at).len == 0);
-        assert!(there || distkv_answers_value(answers, at).len == 0);
-        assert!(there || !distkv_answers_found(answers, at));
-        assert!(there || distkv_answers_revision(answers, at) == 0);
-        assert!(there || !distkv_answers_existed(answers, at));
-        assert!(there || distkv_answers_consistency(answers, at) == -1);
+        assert!(in_range || distkv_answers_key(answers, at).len == 0);
+        assert!(in_range || distkv_answers_value(answers, at).len == 0);
+        assert!(in_range || !distkv_answers_found(answers, at));
+        assert!(in_range || distkv_answers_revision(answers, at) == 0);
+        assert!(in_range || !distkv_answers_existed(answers, at));
+        assert!(in_range || distkv_answers_consistency(answers, at) == -1);
         let value = pick(&self.values, input);
         assert!(distkv_bytes_len(value) == 0 || !distkv_bytes_data(value).is_null());
         distkv_bytes_consistency(value);
@@ -305,18 +294,16 @@ impl Handles {
         match input.byte() % 5 {
             0 => distkv_future_cancel(future),
             1 => drop(distkv_future_is_ready(future)),
-            2 => drop(code(distkv_future_on_ready(future, Some(count_call), ptr::null_mut()))),
+            2 => drop(code(distkv_future_on_ready(future, Some(noop_callback), ptr::null_mut()))),
             3 => drop(code(distkv_future_on_ready(future, None, ptr::null_mut()))),
             _ => drop(code(distkv_future_wait(future, input.byte().max(1).into(), &raw mut ready))),
         }
     }
 
-    /// Takes the result of a future, which may be of another kind, not there yet, or taken.
+    /// Takes a future's result, which may be of another type, pending or already taken.
     fn take_result(&mut self, input: &mut Input<'_>) {
         let future = pick(&self.futures, input);
         let (mut found, mut value, mut revision) = (true, ptr::null_mut(), 7);
-        let (mut answers, mut node, mut client) =
-            (ptr::null_mut(), ptr::null_mut(), ptr::null_mut());
         match input.byte() % 8 {
             0 => drop(code(distkv_future_error(future))),
             1 => drop(code(distkv_future_get_revision(future, &raw mut revision))),
@@ -326,26 +313,14 @@ impl Handles {
                 let error = distkv_future_get_value(future, found, &raw mut value, revision);
                 keep(&mut self.values, value, error);
             }
-            4 => {
-                let error = distkv_future_get_answers(future, &raw mut answers);
-                keep(&mut self.answers, answers, error);
-            }
-            5 => {
-                let error = distkv_future_get_json(future, &raw mut value);
-                keep(&mut self.values, value, error);
-            }
-            6 => {
-                let error = distkv_future_get_node(future, &raw mut node);
-                keep(&mut self.nodes, node, error);
-            }
-            _ => {
-                let error = distkv_future_get_client(future, &raw mut client);
-                keep(&mut self.clients, client, error);
-            }
+            4 => create(&mut self.answers, |out| distkv_future_get_answers(future, out)),
+            5 => create(&mut self.values, |out| distkv_future_get_json(future, out)),
+            6 => create(&mut self.nodes, |out| distkv_future_get_node(future, out)),
+            _ => create(&mut self.clients, |out| distkv_future_get_client(future, out)),
         }
     }
 
-    fn ask(&mut self, input: &mut Input<'_>) {
+    fn query_cluster(&mut self, input: &mut Input<'_>) {
         let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
         let (with, without) = (text(input), text(input));
         let [with, without] =
@@ -360,9 +335,8 @@ impl Handles {
             5 => return self.futures.push(distkv_client_members_json_async(client)),
             6 => return self.futures.push(distkv_client_ring_json_async(client)),
             _ => {
-                return self
-                    .futures
-                    .push(distkv_client_plan_json_async(client, with, without, options));
+                let future = distkv_client_plan_json_async(client, with, without, options);
+                return self.futures.push(future);
             }
         };
         keep(&mut self.values, json, error);
@@ -383,24 +357,19 @@ impl Handles {
             3 => distkv_client_tune(client, options, &raw mut json),
             4 => return self.futures.push(distkv_client_leave_async(client, id, options)),
             5 => {
-                return self.futures.push(distkv_client_remove_async(
-                    client,
-                    id,
-                    input.flag(),
-                    options,
-                ));
+                let future = distkv_client_remove_async(client, id, input.flag(), options);
+                return self.futures.push(future);
             }
             6 => {
-                return self
-                    .futures
-                    .push(distkv_client_transfer_async(client, number, id, options));
+                let future = distkv_client_transfer_async(client, number, id, options);
+                return self.futures.push(future);
             }
             _ => return self.futures.push(distkv_client_tune_async(client, options)),
         };
         keep(&mut self.values, json, error);
     }
 
-    /// Opens another node or client, with little time to do so.
+    /// Opens another node or client, with a short timeout.
     fn open(&mut self, input: &mut Input<'_>) {
         let picked = pick(&self.options, input);
         let own = if picked.is_null() { distkv_options_new() } else { ptr::null_mut() };
@@ -408,30 +377,21 @@ impl Handles {
         code(distkv_options_set_timeout_ms(options, u32::from(input.byte() % 32) + 1));
         let version = if input.flag() { DISTKV_API_VERSION } else { input.number() as u32 };
         let endpoints = address(input);
-        let (mut node, mut client) = (ptr::null_mut(), ptr::null_mut());
         match input.byte() % 5 {
-            0 => {
-                let error = distkv_node_open_v(version, options, &raw mut node);
-                keep(&mut self.nodes, node, error);
-            }
+            0 => create(&mut self.nodes, |out| distkv_node_open_v(version, options, out)),
             1 => self.futures.push(distkv_node_open_async_v(version, options)),
-            2 => {
-                let error =
-                    distkv_client_open_v(version, endpoints.as_ptr(), options, &raw mut client);
-                keep(&mut self.clients, client, error);
-            }
+            2 => create(&mut self.clients, |out| {
+                distkv_client_open_v(version, endpoints.as_ptr(), options, out)
+            }),
             3 => {
                 self.futures.push(distkv_client_open_async_v(version, endpoints.as_ptr(), options))
             }
-            _ => {
-                let error = distkv_node_client(pick(&self.nodes, input), &raw mut client);
-                keep(&mut self.clients, client, error);
-            }
+            _ => create(&mut self.clients, |out| distkv_node_client(pick(&self.nodes, input), out)),
         }
         distkv_options_free(own);
     }
 
-    /// Closes or frees something.
+    /// Closes or frees a handle.
     fn close(&mut self, input: &mut Input<'_>) {
         let mut departed = true;
         match input.byte() % 12 {
@@ -453,7 +413,7 @@ impl Handles {
         }
     }
 
-    fn end(self) {
+    fn free_all(self) {
         self.futures.into_iter().for_each(|handle| distkv_future_free(handle));
         self.options.into_iter().for_each(|handle| distkv_options_free(handle));
         self.batches.into_iter().for_each(|handle| distkv_batch_free(handle));

@@ -20,11 +20,11 @@ use distkv_abi::watch::*;
 use distkv_abi::worker::*;
 use distkv_abi::worker_options::*;
 
-use super::{Handles, code, keep, pick};
+use super::{Handles, code, create, pick};
 use crate::Input;
 use crate::arguments::{Keys, slice, text};
 
-/// Ends a job in a way that its value chooses.
+/// The length of the job's value selects the outcome.
 extern "C" fn handle_job(job: *const distkv_job, _: *mut c_void) -> *mut distkv_error {
     match distkv_job_value(job).len % 4 {
         0 => ptr::null_mut(),
@@ -114,7 +114,7 @@ impl Handles {
         code(distkv_options_set_max_attempts(options, input.byte().into()));
         code(distkv_options_set_backoff_ms(options, input.number()));
         code(distkv_options_set_max_backoff_ms(options, input.number()));
-        // Seldom, because it takes milliseconds.
+        // Rare, because it takes milliseconds.
         if input.byte() >= 240 {
             return self.work(name, input);
         }
@@ -189,15 +189,12 @@ impl Handles {
             _ => distkv_client_watch(client, options, &raw mut watch),
         });
         for _ in 0..input.byte() % 8 {
-            let (mut event, mut cursor) = (ptr::null_mut(), ptr::null_mut());
+            let mut event = ptr::null_mut();
             match input.byte() % 6 {
                 0 => drop(code(distkv_watch_next(watch, 1, &raw mut event))),
                 1 => drop(code(distkv_watch_try_next(watch, &raw mut event))),
                 2 => self.futures.push(distkv_watch_ready_async(watch)),
-                3 => {
-                    let error = distkv_watch_cursor(watch, &raw mut cursor);
-                    keep(&mut self.values, cursor, error);
-                }
+                3 => create(&mut self.values, |out| distkv_watch_cursor(watch, out)),
                 4 => drop(code(distkv_watch_close(watch))),
                 _ => self.change(input),
             }

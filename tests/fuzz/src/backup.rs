@@ -18,11 +18,11 @@ const START: &[u8] = b"distkv-backup\n\x01\x00";
 /// The revision counter in the header of a written backup.
 const REVISION: u64 = 1 << 32;
 
-/// A backup is refused with a kind that says why, or its summary matches its records. One that is accepted is refused
-/// when it is truncated, extended or has a flipped bit. The first byte says how the rest is used.
+/// Checks that a backup is rejected with the right error kind, or its summary matches its records. A valid backup must
+/// be rejected after truncation, extension or a bit flip. The first byte selects how the file is built.
 pub fn backup(input: &[u8]) {
     let mut input = Input::new(input);
-    let (mode, damage) = (input.byte(), input.number());
+    let (mode, corruption) = (input.byte(), input.number());
     let file = match mode % 4 {
         0 => return records(input.rest()),
         1 => input.rest().to_vec(),
@@ -30,7 +30,7 @@ pub fn backup(input: &[u8]) {
         _ => written(input),
     };
     match read(&file) {
-        Ok(_) => assert_damage_is_found(file, damage),
+        Ok(_) => assert_corruption_is_detected(file, corruption),
         Err(error) if file.starts_with(START) => {
             assert_eq!(error.kind(), Kind::Corruption, "{error}");
         }
@@ -142,11 +142,11 @@ fn read(file: &[u8]) -> Result<(BackupInfo, Vec<u8>)> {
     Ok((info, encoded))
 }
 
-fn assert_damage_is_found(mut file: Vec<u8>, damage: u64) {
-    let at = (damage % file.len() as u64) as usize;
+fn assert_corruption_is_detected(mut file: Vec<u8>, corruption: u64) {
+    let at = (corruption % file.len() as u64) as usize;
     assert!(read(file.split_at(at).0).is_err(), "truncated to {at} bytes");
     assert!(read(&[&file[..], &[0]].concat()).is_err(), "extended");
-    *file.get_mut(at).unwrap() ^= 1 << (damage % 8);
+    *file.get_mut(at).unwrap() ^= 1 << (corruption % 8);
     assert!(read(&file).is_err(), "a bit of byte {at} is flipped");
 }
 

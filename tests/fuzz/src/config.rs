@@ -10,47 +10,50 @@ use kvcore::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
 use crate::Input;
 
-/// Settings are taken, or refused with `InvalidArgument`; of those that are taken, all that is made of them can be.
+/// Checks that settings are either rejected with `InvalidArgument`, or yield valid derived values.
 pub fn config(input: &[u8]) {
     let mut input = Input::new(input);
     let config = node(&mut input);
-    if refused(config.validate()).is_some() {
+    if ok_or_invalid_argument(config.validate()).is_some() {
         config.listen_address().unwrap();
         assert!((10..=100_000).contains(&config.weight_milli().unwrap()));
         let durable = config.data_dir.is_some();
-        config.founding.agrees_with(durable, &config.founding.found(durable).unwrap()).unwrap();
+        config
+            .founding
+            .agrees_with(durable, &config.founding.cluster_config(durable).unwrap())
+            .unwrap();
         assert!(config.storage.log_entries(durable) > 0);
         assert!(config.storage.log_segment() <= config.storage.log_budget);
     }
-    if let Some(tuning) = refused(Tuning::default().changed(&tuning(&mut input))) {
+    if let Some(tuning) = ok_or_invalid_argument(Tuning::default().changed(&tuning(&mut input))) {
         assert_eq!(tuning.changed(&Retune::default()).unwrap(), tuning);
-        assert!(!tuning.believes(1, 0) && tuning.believes(0, 1));
+        assert!(!tuning.may_mark_dead(1, 0) && tuning.may_mark_dead(0, 1));
     }
     let text = input.text();
-    refused(check_address(&text));
+    ok_or_invalid_argument(check_address(&text));
     for start in
         ["", "distkv://", "distkv://a:1?", "distkv://a:1?timeout=", "distkv:///d?log_budget="]
     {
-        refused(Location::parse(&format!("{start}{text}")));
+        ok_or_invalid_argument(Location::parse(&format!("{start}{text}")));
         if let Err(error) = Location::parse(&format!("{start}{text}token=S3CRET")) {
             assert!(!error.message().contains("S3CRET"), "{error}");
         }
     }
-    if let Some(id) = refused(text.parse::<NodeId>()) {
+    if let Some(id) = ok_or_invalid_argument(text.parse::<NodeId>()) {
         assert_eq!(id.to_string().parse::<NodeId>().unwrap(), id);
     }
-    if let Some(id) = refused(text.parse::<ClusterId>()) {
+    if let Some(id) = ok_or_invalid_argument(text.parse::<ClusterId>()) {
         assert_eq!(id.to_string().parse::<ClusterId>().unwrap(), id);
     }
 }
 
-fn refused<T>(judged: Result<T, Error>) -> Option<T> {
-    let kind = judged.as_ref().err().map(Error::kind);
+fn ok_or_invalid_argument<T>(result: Result<T, Error>) -> Option<T> {
+    let kind = result.as_ref().err().map(Error::kind);
     assert!(kind.is_none_or(|kind| kind == Kind::InvalidArgument), "{kind:?}");
-    judged.ok()
+    result.ok()
 }
 
-/// Settings of which each has its default, unless a bit says that it is something else.
+/// The default configuration, with overrides from the input.
 fn node(input: &mut Input<'_>) -> NodeConfig {
     let default = NodeConfig::default();
     let mut config = NodeConfig { start_timeout: duration(input), ..default };

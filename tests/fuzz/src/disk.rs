@@ -1,4 +1,4 @@
-//! A file system in memory, whose files may hold anything.
+//! An in-memory file system with arbitrary file contents.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -70,8 +70,8 @@ impl DiskFile for MemoryFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let bytes = self.0.lock();
         let from = usize::try_from(offset).map_err(io::Error::other)?;
-        let there = bytes.get(from..).and_then(|bytes| bytes.get(..buffer.len()));
-        buffer.copy_from_slice(there.ok_or(ErrorKind::UnexpectedEof)?);
+        let source = bytes.get(from..).and_then(|bytes| bytes.get(..buffer.len()));
+        buffer.copy_from_slice(source.ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
@@ -82,8 +82,8 @@ impl DiskFile for MemoryFile {
         if bytes.len() < end {
             bytes.resize(end, 0);
         }
-        if let Some(place) = bytes.get_mut(from..end) {
-            place.copy_from_slice(written);
+        if let Some(target) = bytes.get_mut(from..end) {
+            target.copy_from_slice(written);
         }
         Ok(())
     }

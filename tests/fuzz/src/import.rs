@@ -20,8 +20,8 @@ const FLAGS: [&[&str]; 10] = [
     &["--format=tsv", "--cr=keep", "--bom=keep"],
 ];
 
-/// A file is read or refused, with the same result however it arrives. Its records survive a dump and a load, and so
-/// do arbitrary bytes.
+/// Checks that parsing does not depend on read sizes, and that both the parsed records and arbitrary bytes round-trip
+/// through dump and load.
 pub fn import(input: &[u8]) {
     let mut input = Input::new(input);
     let flags = FLAGS.get(usize::from(input.byte()) % FLAGS.len()).unwrap();

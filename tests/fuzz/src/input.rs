@@ -1,14 +1,14 @@
 //! Decodes fuzz input into steps. Every input is valid: reads past the end return zeros.
 
-/// Numbers at which things change.
-const EDGES: [u64; 8] =
+/// Boundary values.
+const BOUNDARY_VALUES: [u64; 8] =
     [u64::MAX, u64::MAX - 1, 1 << 63, 1 << 32, u32::MAX as u64, 1 << 16, u16::MAX as u64, 1 << 12];
 
-/// What is left of an input.
+/// The unread part of a fuzz input.
 pub struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
-    /// All of it.
+    /// Starts reading at the first byte.
     pub fn new(bytes: &'a [u8]) -> Input<'a> {
         Input(bytes)
     }
@@ -18,7 +18,7 @@ impl<'a> Input<'a> {
         self.0.is_empty()
     }
 
-    /// What is left, at once.
+    /// Consumes all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
@@ -35,7 +35,7 @@ impl<'a> Input<'a> {
         self.byte() & 1 == 1
     }
 
-    /// A number: mostly a small one in one byte; 247 to 254 are the edges, 255 stands before all eight bytes.
+    /// The next number. Bytes up to 246 are literal, 247 to 254 select a boundary value, and 255 precedes a full `u64`.
     pub fn number(&mut self) -> u64 {
         match self.byte() {
             255 => {
@@ -44,13 +44,13 @@ impl<'a> Input<'a> {
                 u64::from_le_bytes(bytes)
             }
             small => match small.checked_sub(247) {
-                Some(edge) => EDGES.get(usize::from(edge)).copied().unwrap_or_default(),
+                Some(edge) => BOUNDARY_VALUES.get(usize::from(edge)).copied().unwrap_or_default(),
                 None => u64::from(small),
             },
         }
     }
 
-    /// Some bytes, behind their number in one byte.
+    /// The next byte string, which has a one-byte length prefix.
     pub fn bytes(&mut self) -> &'a [u8] {
         let length = usize::from(self.byte()).min(self.0.len());
         let (bytes, rest) = self.0.split_at(length);
@@ -58,7 +58,7 @@ impl<'a> Input<'a> {
         bytes
     }
 
-    /// Some text; what is no UTF-8 in it is replaced.
+    /// The next string, with invalid UTF-8 replaced.
     pub fn text(&mut self) -> String {
         String::from_utf8_lossy(self.bytes()).into_owned()
     }

@@ -6,7 +6,7 @@ use kvcore::types::{GroupId, SessionId};
 
 use crate::Input;
 
-/// Keys keep their order, lie in the range of their own group and read back; what is none of ours is passed over.
+/// Checks that encoded keys preserve order, stay in their group's range and round-trip. Malformed keys are skipped.
 pub fn keys(input: &[u8]) {
     let mut input = Input::new(input);
     let groups = [input.number(), input.number()].map(|number| GroupId::from_number(number as u32));
@@ -18,19 +18,19 @@ pub fn keys(input: &[u8]) {
         assert!(keys::data_range(group).contains(&stored.to_vec()));
         let same = group == neighbour;
         assert_eq!(keys::data_range(neighbour).contains(&stored.to_vec()), same);
-        let answer = keys::session(group, SessionId(input.number()), input.number());
-        assert!(keys::session_range(group).contains(&answer));
-        assert_eq!(keys::meta_range(neighbour).contains(&answer), same);
-        let (session, sequence) = keys::parse_session(&answer).unwrap();
-        assert_eq!(keys::session(group, session, sequence), answer);
+        let session_key = keys::session(group, SessionId(input.number()), input.number());
+        assert!(keys::session_range(group).contains(&session_key));
+        assert_eq!(keys::meta_range(neighbour).contains(&session_key), same);
+        let (session, sequence) = keys::parse_session(&session_key).unwrap();
+        assert_eq!(keys::session(group, session, sequence), session_key);
     }
     let engine = MemoryEngine::new(usize::MAX);
     let mut batch = Batch::new();
     while !input.is_empty() {
-        let foreign = input.bytes();
-        keys::parse_session(foreign);
-        keys::user_key(&Bytes::copy_from_slice(foreign));
-        batch.put(Family::Meta, foreign, "value");
+        let arbitrary = input.bytes();
+        keys::parse_session(arbitrary);
+        keys::user_key(&Bytes::copy_from_slice(arbitrary));
+        batch.put(Family::Meta, arbitrary, "value");
     }
     engine.write(&batch).unwrap();
     for (group, _) in keys::replicas(engine.view().unwrap().as_ref()).unwrap() {

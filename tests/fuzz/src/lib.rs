@@ -1,13 +1,13 @@
 //! Fuzz targets for untrusted input and on-disk data.
 //!
 //! A target feeds arbitrary bytes to distkv. It fails on a panic, a wrong error kind or a violated property,
-//! such as round-trip encoding. `tests/brief.rs` runs the targets over `corpus/` and mutations of it; `make
+//! such as round-trip encoding. `tests/smoke.rs` runs the targets over `corpus/` and mutations of it; `make
 //! fuzz` runs them under libFuzzer.
 //!
 //! For checksummed formats the input is a list of steps ([`Input`]) that builds a file with valid checksums, so
 //! that the fuzzer reaches the code behind them.
 
-// Whatever goes wrong here is a failed test.
+// A panic here is a test failure.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod abi;
@@ -34,5 +34,5 @@ pub use log::log;
 pub use records::records;
 pub use wire::wire;
 
-/// A function that takes any bytes, and panics if something is wrong.
+/// A fuzz target. It panics on failure.
 pub type Target = fn(&[u8]);

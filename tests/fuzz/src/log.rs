@@ -15,11 +15,11 @@ use crate::segments::segments;
 
 const DIR: &str = "log";
 
-/// What the logs of all groups hold.
-type Held = BTreeMap<Tag, (State, Vec<Record>)>;
+/// The log state and records of each group.
+type Contents = BTreeMap<Tag, (State, Vec<Record>)>;
 
-/// A log is refused with a kind that says why, or it opens: then all that is in it can be read, it goes on, and the next
-/// time it says the same. An inspection finds damage where opening would.
+/// Checks that a WAL is rejected with the right error kind, or else can be read, appended to and reopened with the same
+/// contents. Inspection must find corruption exactly when opening does.
 pub fn log(input: &[u8]) {
     let files = segments(Path::new(DIR), Input::new(input));
     let disk = MemoryDisk::with(files);
@@ -34,17 +34,17 @@ pub fn log(input: &[u8]) {
     };
     let inspected = inspected.unwrap();
     assert!(inspected.damage.is_empty(), "{:?}", inspected.damage);
-    let mut held = held(&wal);
+    let mut contents = contents(&wal);
     for group in &inspected.groups {
         let mut records = Vec::new();
         inspected.for_each(group.tag, |record| record.map(|record| records.push(record))).unwrap();
-        assert_eq!(records, held.get(&group.tag).unwrap().1);
+        assert_eq!(records, contents.get(&group.tag).unwrap().1);
     }
-    for (tag, (state, records)) in &mut held {
-        go_on(&wal.log(*tag).unwrap(), state, records);
+    for (tag, (state, records)) in &mut contents {
+        append_next(&wal.log(*tag).unwrap(), state, records);
     }
     wal.close().unwrap();
-    assert_eq!(self::held(&open(&disk).unwrap()), held);
+    assert_eq!(self::contents(&open(&disk).unwrap()), contents);
 }
 
 fn open(disk: &MemoryDisk) -> Result<Wal> {
@@ -52,7 +52,7 @@ fn open(disk: &MemoryDisk) -> Result<Wal> {
     Wal::open_on(Arc::new(disk.clone()), Path::new(DIR), options)
 }
 
-fn held(wal: &Wal) -> Held {
+fn contents(wal: &Wal) -> Contents {
     let logs = wal.tags().into_iter().map(|tag| {
         let log = wal.log(tag).unwrap();
         (tag, (log.state(), log.read(0..u64::MAX, usize::MAX).unwrap()))
@@ -60,8 +60,8 @@ fn held(wal: &Wal) -> Held {
     logs.collect()
 }
 
-/// Appends an entry, where there is an index left for one.
-fn go_on(log: &Log, state: &mut State, records: &mut Vec<Record>) {
+/// Appends an entry, which must succeed unless the index space is exhausted.
+fn append_next(log: &Log, state: &mut State, records: &mut Vec<Record>) {
     let index = state.last.map_or(0, |last| last.index.saturating_add(1));
     let position = Position { term: 1, index };
     let record = Record { position, kind: 1, payload: Bytes::from_static(b"next") };
@@ -74,7 +74,7 @@ fn go_on(log: &Log, state: &mut State, records: &mut Vec<Record>) {
 }
 
 fn wait(begin: impl FnOnce(Done)) -> Result<()> {
-    let (tell, told) = channel();
-    begin(Box::new(move |result| drop(tell.send(result))));
-    told.recv().unwrap()
+    let (sender, receiver) = channel();
+    begin(Box::new(move |result| drop(sender.send(result))));
+    receiver.recv().unwrap()
 }

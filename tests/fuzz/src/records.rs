@@ -21,8 +21,8 @@ const CURSOR: [Rewrite; 1] = [|bytes| {
     })
 }];
 
-/// A record that is read and written anew reads the same; what is none is `Corruption`, or `Unsupported` if it may be of
-/// a newer version. The first byte says which record it is.
+/// Checks that a record round-trips, or fails with `Corruption` (`Unsupported` if it may be from a newer version). The
+/// first byte selects the record type.
 pub fn records(input: &[u8]) {
     let Some((which, bytes)) = input.split_first() else { return };
     let all =

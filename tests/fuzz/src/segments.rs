@@ -7,8 +7,7 @@ use crate::Input;
 const SECTOR: usize = 512;
 const BATCH_HEADER: usize = 40;
 
-/// What the steps have made so far.
-struct Segments<'a> {
+struct SegmentBuilder<'a> {
     dir: &'a Path,
     files: Vec<(PathBuf, Vec<u8>)>,
     number: u64,
@@ -25,7 +24,7 @@ struct Segments<'a> {
 /// The files of a log.
 pub fn segments(dir: &Path, mut input: Input<'_>) -> Vec<(PathBuf, Vec<u8>)> {
     let number = 1;
-    let mut made = Segments {
+    let mut builder = SegmentBuilder {
         dir,
         files: Vec::new(),
         number,
@@ -37,36 +36,26 @@ pub fn segments(dir: &Path, mut input: Input<'_>) -> Vec<(PathBuf, Vec<u8>)> {
         index: 0,
     };
     while !input.is_empty() {
-        made.step(&mut input);
+        builder.step(&mut input);
     }
-    made.end_batch();
-    made.end_segment();
-    made.files
+    builder.end_batch();
+    builder.end_segment();
+    builder.files
 }
 
-impl Segments<'_> {
+impl SegmentBuilder<'_> {
     fn step(&mut self, input: &mut Input<'_>) {
         match input.byte() % 16 {
             action @ 1..=7 => self.record(action, input),
             8 => self.end_batch(),
-            9 => {
-                self.end_batch();
-                self.end_segment();
-                self.number = self.number.saturating_add(1);
-                self.bytes = header(self.number, self.sequence);
-            }
-            10 => {
-                self.end_batch();
-                self.end_segment();
-                self.number = input.number();
-                self.bytes = header(self.number, self.sequence);
-            }
+            9 => self.next_segment(self.number.saturating_add(1)),
+            10 => self.next_segment(input.number()),
             11 => self.sequence = input.number(),
             12 => self.oldest = input.number(),
-            // More or fewer than there are.
+            // Makes the record count wrong.
             13 => self.count = self.count.wrapping_add(input.byte().into()),
             14 => self.records.extend_from_slice(input.bytes()),
-            _ => self.damage(input),
+            _ => self.corrupt(input),
         }
     }
 
@@ -74,7 +63,7 @@ impl Segments<'_> {
         let (kind, group) = (input.byte(), input.byte());
         let group = if group == u8::MAX { u32::MAX } else { u32::from(group) };
         let term = input.number();
-        // Mostly the next one, or else nothing would fit together.
+        // Indexes must mostly be consecutive for the log to be valid.
         self.index = match input.byte() {
             0 => self.index.wrapping_add(1),
             _ => input.number(),
@@ -94,7 +83,7 @@ impl Segments<'_> {
         self.count = self.count.wrapping_add(1);
     }
 
-    /// Writes the batch, which is a stamp if it has no records.
+    /// Writes the batch, even if it has no records.
     fn end_batch(&mut self) {
         let records = std::mem::take(&mut self.records);
         let mut batch = b"dkvbatch".to_vec();
@@ -102,8 +91,8 @@ impl Segments<'_> {
         batch.extend_from_slice(&self.oldest.to_le_bytes());
         batch.extend_from_slice(&(records.len() as u32).to_le_bytes());
         batch.extend_from_slice(&std::mem::take(&mut self.count).to_le_bytes());
-        let place = [self.number, self.bytes.len() as u64].map(u64::to_le_bytes).concat();
-        let checksum = crc32c::crc32c(&[&place[..], &batch, &records].concat());
+        let location = [self.number, self.bytes.len() as u64].map(u64::to_le_bytes).concat();
+        let checksum = crc32c::crc32c(&[&location[..], &batch, &records].concat());
         batch.extend_from_slice(&checksum.to_le_bytes());
         batch.resize(BATCH_HEADER, 0);
         batch.extend_from_slice(&records);
@@ -112,13 +101,20 @@ impl Segments<'_> {
         self.sequence = self.sequence.wrapping_add(1);
     }
 
+    fn next_segment(&mut self, number: u64) {
+        self.end_batch();
+        self.end_segment();
+        self.number = number;
+        self.bytes = header(number, self.sequence);
+    }
+
     fn end_segment(&mut self) {
         let path = self.dir.join(format!("{:016x}.log", self.number));
         self.files.push((path, std::mem::take(&mut self.bytes)));
     }
 
-    /// Flips bits somewhere, or cuts the end off.
-    fn damage(&mut self, input: &mut Input<'_>) {
+    /// Flips bits of one byte, or truncates the segment.
+    fn corrupt(&mut self, input: &mut Input<'_>) {
         let (bits, at) =
             (input.byte(), usize::from(input.byte()) * 256 + usize::from(input.byte()));
         match bits {
@@ -140,7 +136,7 @@ fn header(number: u64, first_sequence: u64) -> Vec<u8> {
 }
 
 fn put(bytes: &mut [u8], at: usize, field: &[u8]) {
-    if let Some(place) = bytes.get_mut(at..at + field.len()) {
-        place.copy_from_slice(field);
+    if let Some(location) = bytes.get_mut(at..at + field.len()) {
+        location.copy_from_slice(field);
     }
 }

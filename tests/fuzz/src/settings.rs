@@ -8,7 +8,7 @@ use distkv_abi::options::*;
 use crate::Input;
 use crate::arguments::{address, slice, text};
 
-/// Sets one of them.
+/// Calls one setter, selected by the input.
 pub fn set(options: *mut distkv_options, input: &mut Input<'_>) -> *mut distkv_error {
     let which = input.byte() % 33;
     let (address, text) = (address(input), text(input));
@@ -18,7 +18,7 @@ pub fn set(options: *mut distkv_options, input: &mut Input<'_>) -> *mut distkv_e
         0 => distkv_options_set_listen(options, address.as_ptr()),
         1 => distkv_options_set_advertise(options, address.as_ptr()),
         2 => distkv_options_add_join(options, address.as_ptr()),
-        // Nothing can be made there.
+        // A directory that cannot be created.
         3 => distkv_options_set_data_dir(options, c"/dev/null/none".as_ptr()),
         4 => distkv_options_set_bootstrap(options, number & 1 == 1),
         5 => distkv_options_set_partitions(options, number as u32),

@@ -16,8 +16,8 @@ use kvcore::types::{ClusterId, Command, Epoch, Error, Kind, NodeId, Outcome, Res
 /// The wall clock, in milliseconds since 1970.
 const NOW: u64 = 1_800_000_000_000;
 
-/// Packets that are read and written anew read the same, and so do the types of the core that are made of them. Whatever
-/// a link has carried, it goes on answering, or it has ended.
+/// Checks that packets, and the core types decoded from them, round-trip. After any packet, a connection must either
+/// still respond or be closed.
 pub fn wire(input: &[u8]) {
     stream(input);
     let within_limit = fuzzing::is_within_list_limit(input);
@@ -28,14 +28,14 @@ pub fn wire(input: &[u8]) {
     assert!(within_limit, "a valid packet is refused");
     let written = fuzzing::encode(&packet);
     assert_eq!(fuzzing::decode(written).unwrap(), packet);
-    greet(&packet);
+    check_handshake(&packet);
     for frame in packet.frames.clone() {
         match frame.body {
             Some(frame::Body::Request(Request { body: Some(request), .. })) => {
-                let kind = read(request).err().map(|error| error.kind());
-                assert_ne!(kind, Some(Kind::Internal), "a bad request is no defect");
+                let kind = decode_request(request).err().map(|error| error.kind());
+                assert_ne!(kind, Some(Kind::Internal), "a bad request caused an internal error");
             }
-            Some(frame::Body::Reply(Reply { body: Some(reply) })) => drop(hear(reply)),
+            Some(frame::Body::Reply(Reply { body: Some(reply) })) => drop(decode_reply(reply)),
             Some(frame::Body::Failure(failure)) => {
                 let error = convert::error(failure);
                 let again = convert::error(convert::failure(&error));
@@ -49,9 +49,9 @@ pub fn wire(input: &[u8]) {
     let ends = packet.frames.iter().any(|frame| matches!(frame.body, Some(frame::Body::Hello(_))));
     let ping = Request { relay_to: 0, timeout_ms: 60_000, body: Some(Ping::default().into()) };
     let last = Frame { call: free, body: Some(frame::Body::Request(ping)) };
-    let answer = fuzzing::carry(Arc::new(Reader), vec![packet], last).unwrap();
+    let response = fuzzing::run_link(Arc::new(DecodingHandler), vec![packet], last).unwrap();
     let expected = frame::Body::Reply(Reply { body: Some(Pong::default().into()) });
-    assert_eq!(answer, (!ends).then_some(expected));
+    assert_eq!(response, (!ends).then_some(expected));
 }
 
 /// A stream of a well-framed message and arbitrary bytes decodes the same in chunks of any size.
@@ -69,34 +69,36 @@ fn stream(input: &[u8]) {
     }
 }
 
-fn greet(packet: &Packet) {
-    let ours = Identity {
+fn check_handshake(packet: &Packet) {
+    let local = Identity {
         node: Some(NodeId(1)),
         cluster: Some(ClusterId(1)),
         address: "127.0.0.1:7400".into(),
     };
-    match fuzzing::greet(&ours, packet.clone(), NOW) {
-        Ok(caller) => assert!(caller.cluster.is_none_or(|theirs| theirs == ClusterId(1))),
-        // What the other side refuses us with is its own affair.
+    match fuzzing::check_handshake(&local, packet.clone(), NOW) {
+        Ok(caller) => assert!(caller.cluster.is_none_or(|remote| remote == ClusterId(1))),
+        // The peer may reject the handshake with any error kind.
         Err(error) => assert!(!error.message().contains("panicked"), "{error}"),
     }
 }
 
-/// Answers a ping, and gives every other request back as an error once it is read.
-struct Reader;
+/// Responds to pings. Decodes other requests, then fails them.
+struct DecodingHandler;
 
-impl Handler for Reader {
+impl Handler for DecodingHandler {
     fn handle(&self, _: &Arc<Caller>, request: request::Body, _: Duration) -> Answer {
-        let answer = match request {
+        let response = match request {
             request::Body::Ping(_) => Ok(Pong::default().into()),
-            request => read(request).and(Err(Error::new(Kind::Unsupported, "nobody answers"))),
+            request => {
+                decode_request(request).and(Err(Error::new(Kind::Unsupported, "no handler")))
+            }
         };
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(response))
     }
 }
 
-/// Reads a request as far as that needs no state.
-fn read(request: request::Body) -> Result<()> {
+/// Runs the stateless part of request decoding.
+fn decode_request(request: request::Body) -> Result<()> {
     match request {
         request::Body::Execute(execute) => {
             let command = Command::try_from(execute)?;
@@ -111,8 +113,8 @@ fn read(request: request::Body) -> Result<()> {
     }
 }
 
-/// Reads a reply as whoever asked does.
-fn hear(reply: reply::Body) -> Result<()> {
+/// Decodes a reply as a client does.
+fn decode_reply(reply: reply::Body) -> Result<()> {
     match reply {
         reply::Body::Executed(Executed {
             result: Some(executed::Result::ReadResults(all)),

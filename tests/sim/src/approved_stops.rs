@@ -4,21 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{Bytes, CallOptions, Client, Kind, NodeId, Rescale};
+use kvcore::api::{CallOptions, Client, Kind, NodeId, Rescale};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use crate::clients::with_timeout;
 use crate::machine::{self, HostId, Link};
-use crate::nodes::{PARTITIONS, Seat, partition};
-use crate::scenario::{RECOVERY, at_rest, wait};
+use crate::nodes::{NodeSlot, PARTITIONS, key_in};
+use crate::scenario::{RECOVERY_TIMEOUT, wait, wait_healthy, wait_until};
 
 /// How soon some node must be approved, if one may be; and how soon after a stop the groups must serve.
 const LIMIT: Duration = Duration::from_secs(10);
-const PROBE: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const ROUNDS: usize = 2;
 
-/// The directions in which nothing arrives.
+/// The cut links, as (from, to).
 type Cuts = BTreeSet<(HostId, HostId)>;
 
 #[derive(Clone, Copy, Debug)]
@@ -34,18 +35,18 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
     let size = *[3, 3, 4, 5].choose(&mut random).unwrap();
     let mut hosts: Vec<HostId> = (1..=size).collect();
-    let mut seats: Vec<Seat> = hosts.iter().map(|host| Seat::new(*host, None)).collect();
-    for seat in &mut seats {
-        seat.bootstrap_expect = Some(size as u16);
-        seat.auto = seed.is_multiple_of(3);
-        seat.start(&hosts);
+    let mut slots: Vec<NodeSlot> = hosts.iter().map(|host| NodeSlot::new(*host, None)).collect();
+    for slot in &mut slots {
+        slot.bootstrap_expect = Some(size as u16);
+        slot.auto = seed.is_multiple_of(3);
+        slot.start(&hosts);
     }
     for round in 1..=ROUNDS {
-        wait(RECOVERY, || seats.iter().try_for_each(at_rest))?;
+        wait_healthy(&slots)?;
         hosts.shuffle(&mut random);
-        let first = id(&seats[hosts[0] - 1])?;
-        wait(RECOVERY, || approves(&seats[0], first)?)
-            .map_err(|why| format!("ok-to-stop refuses without a fault: {why}"))?;
+        let first = id(&slots[hosts[0] - 1])?;
+        wait(RECOVERY_TIMEOUT, || approves(&slots[0], first)?)
+            .map_err(|reason| format!("ok-to-stop refuses without a fault: {reason}"))?;
 
         let fault = *[Fault::Cut, Fault::OneWay, Fault::Bridge].choose(&mut random).unwrap();
         let cuts = fault.cuts(&hosts, &mut random);
@@ -55,20 +56,21 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
         if random.random_bool(0.5) {
             thread::sleep(Duration::from_millis(random.random_range(2000..4000)));
         }
-        let context = |why| format!("{size} nodes with {cuts:?} cut: {why}");
-        let approved = find_approved(&seats, &hosts, &cuts, &mut random).map_err(context)?;
+        let context = |reason| format!("{size} nodes with {cuts:?} cut: {reason}");
+        let approved = find_approved(&slots, &hosts, &cuts, &mut random).map_err(context)?;
         if let Some(host) = approved {
-            stop(&mut seats[host - 1], &mut random)?;
-            wait(LIMIT, || serves(&seats))
-                .map_err(|why| context(format!("ok-to-stop approved host {host}, but {why}")))?;
+            stop(&mut slots[host - 1], &mut random)?;
+            wait(LIMIT, || serves(&slots)).map_err(|reason| {
+                context(format!("ok-to-stop approved host {host}, but {reason}"))
+            })?;
             *counts.entry(format!("(approved stops during {fault:?})")).or_default() += 1;
         }
         machine::heal_links();
         if let Some(host) = approved.filter(|_| round < ROUNDS) {
-            seats[host - 1].start(&[]);
+            slots[host - 1].start(&[]);
         }
     }
-    seats.iter_mut().for_each(Seat::wipe);
+    slots.iter_mut().for_each(NodeSlot::wipe);
     Ok(())
 }
 
@@ -92,25 +94,25 @@ impl Fault {
     }
 }
 
-fn id(seat: &Seat) -> Result<NodeId, String> {
-    Ok(seat.node().ok_or("a node is down")?.id())
+fn id(slot: &NodeSlot) -> Result<NodeId, String> {
+    Ok(slot.node().ok_or("a node is down")?.id())
 }
 
-fn client(seat: &Seat) -> Result<Client, String> {
-    seat.node().ok_or("a node is down")?.client().map_err(|error| error.to_string())
+fn client(slot: &NodeSlot) -> Result<Client, String> {
+    slot.node().ok_or("a node is down")?.client().map_err(|error| error.to_string())
 }
 
-/// The answer of the node at `asked`, or why it gave none.
-fn approves(asked: &Seat, node: NodeId) -> Result<Result<(), String>, String> {
-    match client(asked)?.require_ok_to_stop(node, CallOptions::default()).wait() {
+/// Runs `ok-to-stop` for `node` through `via`. The inner error is a refusal; the outer one is a failed call.
+fn approves(via: &NodeSlot, node: NodeId) -> Result<Result<(), String>, String> {
+    match client(via)?.require_ok_to_stop(node, CallOptions::default()).wait() {
         Err(error) if error.kind() != Kind::Unavailable => Err(error.to_string()),
-        answer => Ok(answer.map_err(|error| error.to_string())),
+        result => Ok(result.map_err(|error| error.to_string())),
     }
 }
 
-/// Asks random nodes about each host in turn. If a node has all its links, some other must be approved.
+/// Queries random nodes about each host in turn. If a node has all its links, some other must be approved.
 fn find_approved(
-    seats: &[Seat],
+    slots: &[NodeSlot],
     hosts: &[HostId],
     cuts: &Cuts,
     random: &mut SmallRng,
@@ -120,9 +122,9 @@ fn find_approved(
     loop {
         let mut refusals = Vec::new();
         for host in hosts {
-            match approves(seats.choose(random).unwrap(), id(&seats[host - 1])?)? {
+            match approves(slots.choose(random).unwrap(), id(&slots[host - 1])?)? {
                 Ok(()) => return Ok(Some(*host)),
-                Err(why) => refusals.push(why),
+                Err(reason) => refusals.push(reason),
             }
         }
         if !hosts.iter().any(has_all_links) {
@@ -131,32 +133,31 @@ fn find_approved(
         if machine::elapsed() > deadline {
             return Err(format!("ok-to-stop approves no node: {refusals:?}"));
         }
-        thread::sleep(PROBE);
+        thread::sleep(PROBE_TIMEOUT);
     }
 }
 
-fn stop(seat: &mut Seat, random: &mut SmallRng) -> Result<(), String> {
+fn stop(slot: &mut NodeSlot, random: &mut SmallRng) -> Result<(), String> {
     match random.random_range(0..3) {
-        0 => seat.cut_power(false),
-        1 => seat.kill(),
+        0 => slot.cut_power(false),
+        1 => slot.kill(),
         _ => {
-            seat.close();
-            wait(RECOVERY, || seat.is_down().then_some(()).ok_or("a node does not end".into()))?;
-            seat.kill();
+            slot.close();
+            wait_until(RECOVERY_TIMEOUT, "a node did not exit", || slot.is_down())?;
+            slot.kill();
         }
     }
     Ok(())
 }
 
 /// Whether each partition and the metadata group commit a change through some remaining node.
-fn serves(seats: &[Seat]) -> Result<(), String> {
-    let options = || CallOptions { timeout: Some(PROBE), ..CallOptions::default() };
-    let clients: Vec<_> = seats.iter().filter_map(|seat| client(seat).ok()).collect();
-    for wanted in 0..PARTITIONS.into() {
-        let mut keys = (0..).map(|nth| Bytes::from(format!("stopped {nth}")));
-        let key = keys.find(|key| partition(key) == wanted).unwrap();
+fn serves(slots: &[NodeSlot]) -> Result<(), String> {
+    let options = || with_timeout(PROBE_TIMEOUT);
+    let clients: Vec<_> = slots.iter().filter_map(|slot| client(slot).ok()).collect();
+    for target in 0..PARTITIONS.into() {
+        let key = key_in(target, "stopped");
         if !clients.iter().any(|it| it.increment(key.clone(), 1, options()).wait().is_ok()) {
-            return Err(format!("partition {wanted} serves through no node"));
+            return Err(format!("partition {target} serves through no node"));
         }
     }
     let changes = |client: &Client| {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster::{Call, KEYS, Number, Operation, is_expected};
 use kvcore::api::{
-    Bytes, CallOptions, Client, ClientOptions, Consistency, Kind, Prefer, Result, Revision,
+    Bytes, CallOptions, Client, ClientOptions, Consistency, Kind, Pair, Prefer, Result, Revision,
     ScanOptions,
 };
 use rand::rngs::SmallRng;
@@ -18,25 +18,24 @@ use crate::machine;
 use crate::nodes::{PARTITIONS, nearest_consistency, partition};
 use crate::scaling::Scaling;
 
-/// How long one call may take: a write that takes longer may be done at any time.
-pub const CALL: Duration = Duration::from_secs(2);
-/// For so long the same keys are used; then all goes on with new ones, so that what is to be judged stays short.
+/// A write that times out may still apply at any later time.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each round uses new keys, which keeps the histories short enough to check.
 const ROUND: Duration = Duration::from_secs(10);
-/// For so long nobody calls at the beginning of every third round: groups in which nothing happens become quiet, and are to
-/// come through trouble as well.
-const REST: Duration = Duration::from_secs(6);
-/// Bytes of the large values that there are in some stories: enough of them for logs to be trimmed, and for snapshots.
-const LARGE: usize = 128 * 1024;
+/// Clients are idle this long at the start of every third round, so that faults also hit quiescent groups.
+const IDLE_PERIOD: Duration = Duration::from_secs(6);
+/// The size of the large values in some seeds: enough to trigger log compaction and snapshots.
+const LARGE_VALUE_BYTES: usize = 128 * 1024;
 /// The longest pause between two calls of one caller.
 const PAUSE: Duration = Duration::from_millis(60);
 
-/// What was done, and to which keys.
+/// One operation in the history.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
+pub struct HistoryEntry {
     pub round: u64,
     pub partition: usize,
     pub operation: Operation,
-    /// What a write was told.
+    /// The revision that a write returned.
     pub revision: Option<Revision>,
 }
 
@@ -56,23 +55,23 @@ pub fn keys(round: u64) -> Vec<Vec<Bytes>> {
     found
 }
 
-/// A few callers at work.
+/// The running client threads.
 pub struct Callers {
-    over: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<Vec<Seen>>>,
+    stopped: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<Vec<HistoryEntry>>>,
 }
 
 impl Callers {
-    /// So many, each with a client of its own that was introduced by any of these.
+    /// Starts `count` threads, each with its own client.
     pub fn start(count: u64, endpoints: &[String], seed: u64, scaling: Scaling) -> Callers {
-        let (over, next) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(1)));
+        let (stopped, next) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(1)));
         let threads = (0..count).map(|number| {
             let mut endpoints = endpoints.to_vec();
-            let turn = number as usize % endpoints.len();
-            endpoints.rotate_left(turn);
-            let (over, next) = (over.clone(), next.clone());
+            let offset = number as usize % endpoints.len();
+            endpoints.rotate_left(offset);
+            let (stopped, next) = (stopped.clone(), next.clone());
             let random = SmallRng::seed_from_u64(seed ^ (number + 1));
-            let large = if seed.is_multiple_of(3) { LARGE } else { 0 };
+            let large = if seed.is_multiple_of(3) { LARGE_VALUE_BYTES } else { 0 };
             thread::spawn(move || {
                 let client = connect(&endpoints.join(","));
                 let mut caller = Caller {
@@ -81,37 +80,37 @@ impl Callers {
                     random,
                     large,
                     scaling,
-                    seen: BTreeMap::new(),
+                    last_seen: BTreeMap::new(),
                     round: u64::MAX,
                     keys: Vec::new(),
-                    record: Vec::new(),
+                    history: Vec::new(),
                 };
-                while !over.load(Ordering::Relaxed) {
-                    caller.turn();
+                while !stopped.load(Ordering::Relaxed) {
+                    caller.step();
                 }
-                caller.record
+                caller.history
             })
         });
         let threads = threads.collect();
-        Callers { over, threads }
+        Callers { stopped, threads }
     }
 
-    /// Tells them to stop after their current call. Does not wait.
+    /// Signals the threads to stop after their current call. Does not wait.
     pub fn stop(&self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Ends them; what all have seen.
-    pub fn end(self) -> Vec<Seen> {
+    /// Stops the threads and returns their combined history.
+    pub fn join(self) -> Vec<HistoryEntry> {
         self.stop();
         self.threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     }
 }
 
-/// A thin client, however long it takes.
+/// Connects a thin client, retrying until it succeeds.
 pub fn connect(endpoints: &str) -> Client {
     loop {
-        let options = ClientOptions { timeout: CALL, ..ClientOptions::default() };
+        let options = ClientOptions { timeout: CALL_TIMEOUT, ..ClientOptions::default() };
         if let Ok(client) = Client::connect(endpoints, options).wait() {
             return client;
         }
@@ -119,12 +118,27 @@ pub fn connect(endpoints: &str) -> Client {
     }
 }
 
+pub fn with_timeout(timeout: Duration) -> CallOptions {
+    CallOptions { timeout: Some(timeout), ..Default::default() }
+}
+
+/// Reads all pages of a scan.
+pub fn scan_all(client: &Client, options: ScanOptions) -> Result<Vec<Pair>> {
+    let (scan, mut pairs) = (client.scan(options)?, Vec::new());
+    while let page = scan.next().wait()?
+        && !page.is_empty()
+    {
+        pairs.extend(page);
+    }
+    Ok(pairs)
+}
+
 /// Sleeps through the idle period at the start of every third round. Returns the round.
-pub fn rest() -> u64 {
+pub fn sleep_if_idle() -> u64 {
     let now = machine::elapsed();
     let round = now.as_secs() / ROUND.as_secs();
     if round % 3 == 2 {
-        thread::sleep((ROUND * round as u32 + REST).saturating_sub(now));
+        thread::sleep((ROUND * round as u32 + IDLE_PERIOD).saturating_sub(now));
     }
     round
 }
@@ -136,20 +150,20 @@ struct Caller {
     /// Bytes of a large value.
     large: usize,
     scaling: Scaling,
-    /// What was last seen of each key.
-    seen: BTreeMap<Bytes, (Number, Revision)>,
+    /// The last observed value and revision of each key.
+    last_seen: BTreeMap<Bytes, (Number, Revision)>,
     round: u64,
     keys: Vec<Vec<Bytes>>,
-    record: Vec<Seen>,
+    history: Vec<HistoryEntry>,
 }
 
 impl Caller {
-    fn turn(&mut self) {
+    fn step(&mut self) {
         thread::sleep(PAUSE.mul_f64(self.random.random()));
-        let round = rest();
+        let round = sleep_if_idle();
         if round != self.round {
             (self.round, self.keys) = (round, keys(round));
-            self.seen.clear();
+            self.last_seen.clear();
         }
         let partition = self.random.random_range(0..self.keys.len());
         let key = self.random.random_range(0..KEYS);
@@ -170,10 +184,10 @@ impl Caller {
             0..10 => {
                 let found = self.scan(consistency, prefer);
                 for partition in 0..self.keys.len() {
-                    self.note_page(partition, invoked, &found);
+                    self.record_page(partition, invoked, &found);
                 }
             }
-            10..15 => self.get_together(options),
+            10..15 => self.get_concurrently(options),
             15..20 => {
                 let found = self.client.get_many(self.keys[partition].clone(), options).wait();
                 let page = found.and_then(|found| {
@@ -181,47 +195,47 @@ impl Caller {
                         found.into_iter().map(|it| Ok(it?.map_or(0, |it| number(&it.value))));
                     Ok((Call::Page(numbers.collect::<Result<Vec<_>>>()?.try_into().unwrap()), None))
                 });
-                self.note(partition, invoked, page, None);
+                self.record(partition, invoked, page, None);
             }
             20..40 => {
                 let found = self.client.get(name.clone(), options).wait().map(|entry| {
                     let seen = entry.map_or((0, 0), |entry| (number(&entry.value), entry.revision));
-                    self.seen.insert(name, seen);
+                    self.last_seen.insert(name, seen);
                     (Call::Get(key, seen.0), None)
                 });
-                self.note(partition, invoked, found, None);
+                self.record(partition, invoked, found, None);
             }
             40..65 => {
                 let put = self.client.put(name.clone(), value, options).wait().map(|revision| {
-                    self.seen.insert(name, (to, revision));
+                    self.last_seen.insert(name, (to, revision));
                     (Call::Put(key, to), Some(revision))
                 });
-                self.note(partition, invoked, put, Some(Call::Put(key, to)));
+                self.record(partition, invoked, put, Some(Call::Put(key, to)));
             }
             65..90 => {
-                let (from, revision) = self.seen.get(&name).copied().unwrap_or_default();
+                let (from, revision) = self.last_seen.get(&name).copied().unwrap_or_default();
                 let options = CallOptions { if_revision: Some(revision), ..options };
                 let call = |done| Call::Swap { key, from, to, done };
                 let put = match self.client.put(name.clone(), value, options).wait() {
                     Ok(revision) => {
-                        self.seen.insert(name, (to, revision));
+                        self.last_seen.insert(name, (to, revision));
                         Ok((call(Some(true)), Some(revision)))
                     }
                     Err(error) if error.kind() == Kind::Conflict => Ok((call(Some(false)), None)),
                     Err(error) => Err(error),
                 };
-                self.note(partition, invoked, put, Some(call(None)));
+                self.record(partition, invoked, put, Some(call(None)));
             }
             _ => {
                 let deleted = self.client.delete(name, options).wait();
                 let deleted = deleted.map(|found| (Call::Delete(key, Some(found)), None));
-                self.note(partition, invoked, deleted, Some(Call::Delete(key, None)));
+                self.record(partition, invoked, deleted, Some(Call::Delete(key, None)));
             }
         }
     }
 
     /// Gets a few keys concurrently, so that the client batches them.
-    fn get_together(&mut self, options: CallOptions) {
+    fn get_concurrently(&mut self, options: CallOptions) {
         let invoked = machine::elapsed();
         let gets = [(); 4].map(|()| {
             let partition = self.random.random_range(0..self.keys.len());
@@ -230,28 +244,21 @@ impl Caller {
         });
         for (partition, key, get) in gets {
             let found = get.wait().map(|entry| entry.map_or(0, |entry| number(&entry.value)));
-            self.note(partition, invoked, found.map(|found| (Call::Get(key, found), None)), None);
+            self.record(partition, invoked, found.map(|found| (Call::Get(key, found), None)), None);
         }
     }
 
-    /// All that there is of this round's keys.
+    /// Scans this round's keys.
     fn scan(&self, consistency: Consistency, prefer: Prefer) -> Result<BTreeMap<Bytes, Number>> {
         let prefix = Some(Bytes::from(format!("round {} ", self.round)));
         let options = ScanOptions { prefix, consistency, prefer, ..ScanOptions::default() };
-        let scan = self.client.scan(options)?;
-        let mut found = BTreeMap::new();
-        loop {
-            let pairs = scan.next().wait()?;
-            if pairs.is_empty() {
-                return Ok(found);
-            }
-            found.extend(pairs.into_iter().map(|pair| (pair.key, number(&pair.value))));
-        }
+        let pairs = scan_all(&self.client, options)?;
+        Ok(pairs.into_iter().map(|pair| (pair.key, number(&pair.value))).collect())
     }
 
-    /// Writes down what a scan found in a partition. Large values come on several pages, each of another moment perhaps,
-    /// and so do the keys of a partition that has split. Each key is a read of its own then.
-    fn note_page(
+    /// Records a scan's result for one partition. With large values or after a split, the keys span several pages that may
+    /// be read at different times, so each key is recorded as a separate read.
+    fn record_page(
         &mut self,
         partition: usize,
         invoked: Duration,
@@ -259,45 +266,44 @@ impl Caller {
     ) {
         let found = match found {
             Ok(found) => found,
-            Err(error) => return self.note(partition, invoked, Err(error.again()), None),
+            Err(error) => return self.record(partition, invoked, Err(error.duplicate()), None),
         };
         let number = |key| found.get(key).copied().unwrap_or_default();
         let page: Vec<Number> = self.keys[partition].iter().map(number).collect();
         if self.large == 0 && !self.scaling.may_split(partition) {
             let page = Call::Page(page.try_into().unwrap());
-            return self.note(partition, invoked, Ok((page, None)), None);
+            return self.record(partition, invoked, Ok((page, None)), None);
         }
         for (key, found) in page.into_iter().enumerate() {
-            self.note(partition, invoked, Ok((Call::Get(key, found), None)), None);
+            self.record(partition, invoked, Ok((Call::Get(key, found), None)), None);
         }
     }
 
-    /// Writes down what came of a call. `open` is what it may still come to if that is not known.
-    fn note(
+    /// Records the result of a call, or `indeterminate` if its outcome is unknown.
+    fn record(
         &mut self,
         partition: usize,
         invoked: Duration,
-        came: Result<(Call, Option<Revision>)>,
-        open: Option<Call>,
+        result: Result<(Call, Option<Revision>)>,
+        indeterminate: Option<Call>,
     ) {
         let returned = Some(machine::elapsed());
-        let (operation, revision) = match (came, open) {
+        let (operation, revision) = match (result, indeterminate) {
             (Ok((call, revision)), _) => (Operation { call, invoked, returned }, revision),
-            (Err(error), open) => {
-                assert!(is_expected(&error), "a caller was told: {error}");
-                match open.filter(|_| error.kind().maybe_applied()) {
+            (Err(error), indeterminate) => {
+                assert!(is_expected(&error), "unexpected client error: {error}");
+                match indeterminate.filter(|_| error.kind().maybe_applied()) {
                     Some(call) => (Operation { call, invoked, returned: None }, None),
-                    // "Not applied" is a promise, and is held to it: what is seen of it later is found out.
+                    // Reported as not applied. If a later read sees it, the check fails.
                     None => return,
                 }
             }
         };
-        self.record.push(Seen { round: self.round, partition, operation, revision });
+        self.history.push(HistoryEntry { round: self.round, partition, operation, revision });
     }
 }
 
-/// # Panics
-/// If that is no value of ours.
+/// Parses a workload value. Panics on any other value.
 pub fn number(value: &Bytes) -> Number {
     std::str::from_utf8(value).unwrap().trim_end().parse().unwrap()
 }

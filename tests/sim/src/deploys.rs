@@ -1,4 +1,4 @@
-//! A service's instances under a deployment tool that knows only a probe, SIGTERM and SIGKILL, and deletes each old disk.
+//! A service's instances under a deployment tool that uses only a probe, SIGTERM and SIGKILL, and deletes each old disk.
 //!
 //! Odd seeds use ephemeral nodes. Even seeds use ordinary ones, where each old instance exits before the next new one starts.
 //! Every third seed has `partitions="auto"`, and splits during its last two events.
@@ -13,9 +13,9 @@ use rand::{RngExt, SeedableRng};
 
 use crate::clients::{Callers, connect};
 use crate::machine::{self, HostId};
-use crate::nodes::{Seat, address};
+use crate::nodes::{NodeSlot, address};
 use crate::scaling::Scaling;
-use crate::scenario::{RECOVERY, Told, at_rest, look_again, wait};
+use crate::scenario::{RECOVERY_TIMEOUT, SeedReport, final_reads, node_healthy, wait, wait_until};
 use crate::{Options, checks};
 
 /// Few enough for addresses to be used again.
@@ -48,9 +48,9 @@ pub fn names() -> Vec<String> {
 
 struct Service {
     /// Oldest first.
-    running: Vec<Seat>,
+    running: Vec<NodeSlot>,
     /// With the time of SIGTERM.
-    stopping: Vec<(Seat, Duration)>,
+    stopping: Vec<(NodeSlot, Duration)>,
     ephemeral: bool,
     zoned: bool,
     auto: bool,
@@ -58,7 +58,7 @@ struct Service {
 }
 
 /// Runs the scenario of one seed.
-pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
+pub fn run(seed: u64, _: &Options, report: &mut SeedReport) -> Outcome {
     let (ephemeral, random) = (seed % 2 == 1, SmallRng::seed_from_u64(seed));
     let (zoned, auto) = (seed.is_multiple_of(5), seed.is_multiple_of(3));
     let mut service =
@@ -67,9 +67,9 @@ pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
     service.ready()?;
     let endpoints = Vec::from_iter((1..=HOSTS).map(address));
     let client = connect(&endpoints.join(","));
-    // The last old instance of an ordinary deploy has no newcomer after it, and waiting for the default takes long.
+    // No instance starts after the last old one of an ordinary deploy exits, and the default timeout is long.
     let timeout = Retune { dead_node_timeout_ms: Some(40_000), ..Retune::default() };
-    wait(RECOVERY, || {
+    wait(RECOVERY_TIMEOUT, || {
         client.tune(timeout, CallOptions::default()).wait().map(drop).map_err(|it| it.to_string())
     })?;
     let scaling = Scaling { automatic: false, few_replicas: false, keeps_plain: true };
@@ -80,38 +80,42 @@ pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
         let (name, event) =
             if nth == 1 { FOR_ALL[0] } else { **events.choose(&mut service.random).unwrap() };
         history.push((name, machine::elapsed().as_secs()));
-        *told.faults.entry(name.into()).or_default() += 1;
+        *report.faults.entry(name.into()).or_default() += 1;
         if auto && nth >= 2 {
             let split = || client.split(PartitionId(nth as u16 - 2), CallOptions::default()).wait();
-            wait(RECOVERY, || split().map_err(|it| it.to_string()))?;
+            wait(RECOVERY_TIMEOUT, || split().map_err(|it| it.to_string()))?;
         }
         let outcome = event(&mut service).and_then(|()| service.recover(&client));
-        outcome.map_err(|why| format!("{history:?}: {why}"))?;
+        outcome.map_err(|reason| format!("{history:?}: {reason}"))?;
     }
-    wait(RECOVERY, || match client.members().wait() {
+    wait(RECOVERY_TIMEOUT, || match client.members().wait() {
         Ok(members) if !ephemeral || members.len() == service.running.len() => {
-            service.running.iter().try_for_each(at_rest)
+            service.running.iter().try_for_each(node_healthy)
         }
         other => Err(format!("{history:?}: a dead member remains: {other:?}")),
     })?;
-    let mut seen = callers.end();
-    let last = look_again(&client, &mut seen)?;
-    told.operations = seen.len();
-    checks::linearizable(&seen)?;
-    checks::once(&seen, &last, true, &|_| auto)?;
+    let mut operations = callers.join();
+    let last = final_reads(&client, &mut operations)?;
+    report.operations = operations.len();
+    checks::linearizable(&operations)?;
+    checks::exactly_once(&operations, &last, true, &|_| auto)?;
     // Ephemeral nodes would drain, and leave nothing to compare.
     if !ephemeral {
         service.close_all()?;
-        told.identified = checks::identities(&service.hosts())?;
-        told.compared = checks::identical(&service.hosts())?;
+        report.identified = checks::replica_ids(&service.hosts())?;
+        report.compared = checks::identical(&service.hosts())?;
     }
     Ok(())
 }
 
 impl Service {
-    /// What the service's name would resolve to.
+    /// The hosts that the service's name would resolve to.
     fn hosts(&self) -> Vec<HostId> {
-        self.running.iter().chain(self.stopping.iter().map(|it| &it.0)).map(Seat::host).collect()
+        self.running
+            .iter()
+            .chain(self.stopping.iter().map(|it| &it.0))
+            .map(NodeSlot::host)
+            .collect()
     }
 
     /// Starts instances with empty disks.
@@ -120,56 +124,54 @@ impl Service {
         free.shuffle(&mut self.random);
         let all = [&self.hosts(), &free[..count]].concat();
         for host in &free[..count] {
-            let mut seat = Seat::new(*host, None);
-            (seat.ephemeral, seat.bootstrap_expect) = (self.ephemeral, Some(3));
-            seat.zone = self.zoned.then(|| (host % 3).to_string());
-            seat.auto = self.auto;
-            seat.start(&all);
-            self.running.push(seat);
+            let mut slot = NodeSlot::new(*host, None);
+            (slot.ephemeral, slot.bootstrap_expect) = (self.ephemeral, Some(3));
+            slot.zone = self.zoned.then(|| (host % 3).to_string());
+            slot.auto = self.auto;
+            slot.start(&all);
+            self.running.push(slot);
         }
     }
 
     /// Deletes the disks of instances that have exited or used up their grace period.
     fn reap(&mut self) {
-        let over = |(seat, since): &mut (Seat, Duration)| {
-            seat.is_down() || machine::elapsed() > *since + GRACE
+        let finished = |(slot, since): &mut (NodeSlot, Duration)| {
+            slot.is_down() || machine::elapsed() > *since + GRACE
         };
-        self.stopping.extract_if(.., over).for_each(|(mut seat, _)| seat.wipe());
+        self.stopping.extract_if(.., finished).for_each(|(mut slot, _)| slot.wipe());
     }
 
     /// Waits for the readiness probes of all instances.
     fn ready(&mut self) -> Outcome {
-        wait(RECOVERY, || {
+        wait(RECOVERY_TIMEOUT, || {
             self.reap();
-            self.running.iter().try_for_each(|seat| {
-                if let Some(why) = seat.ended() {
-                    panic!("the node on host {} has ended: {why:?}", seat.host());
+            self.running.iter().try_for_each(|slot| {
+                if let Some(reason) = slot.take_exit() {
+                    panic!("the node on host {} exited: {reason:?}", slot.host());
                 }
-                let metrics = seat.node().and_then(|node| node.metrics().wait().ok());
+                let metrics = slot.node().and_then(|node| node.metrics().wait().ok());
                 let ready = metrics.is_some_and(|text| text.contains("\ndistkv_ready 1"));
-                ready.then_some(()).ok_or(format!("host {} is not ready", seat.host()))
+                ready.then_some(()).ok_or(format!("host {} is not ready", slot.host()))
             })
         })
     }
 
     fn terminate(&mut self, nth: usize) {
-        let seat = self.running.remove(nth);
-        seat.close();
-        self.stopping.push((seat, machine::elapsed()));
+        let slot = self.running.remove(nth);
+        slot.close();
+        self.stopping.push((slot, machine::elapsed()));
     }
 
     fn exited(&mut self) -> Outcome {
-        wait(RECOVERY, || {
+        wait_until(RECOVERY_TIMEOUT, "an instance does not exit", || {
             self.reap();
-            self.stopping.is_empty().then_some(()).ok_or("an instance does not exit".into())
+            self.stopping.is_empty()
         })
     }
 
     fn close_all(&mut self) -> Outcome {
-        self.running.iter().for_each(Seat::close);
-        wait(GRACE, || {
-            self.running.iter().all(Seat::is_down).then_some(()).ok_or("a node does not end".into())
-        })
+        self.running.iter().for_each(NodeSlot::close);
+        wait_until(GRACE, "a node did not exit", || self.running.iter().all(NodeSlot::is_down))
     }
 
     /// Often very short, to hit moves in flight.
@@ -182,7 +184,7 @@ impl Service {
     fn recover(&mut self, client: &Client) -> Outcome {
         self.exited()?;
         self.ready()?;
-        wait(RECOVERY, || match client.health(CallOptions::default()).wait() {
+        wait(RECOVERY_TIMEOUT, || match client.health(CallOptions::default()).wait() {
             Ok(problems) if problems.is_empty() => Ok(()),
             other => Err(format!("{other:?}")),
         })
@@ -223,7 +225,7 @@ impl Service {
             self.add(count);
             self.pause();
             self.pause();
-            self.running.drain(healthy..).for_each(|mut seat| seat.wipe());
+            self.running.drain(healthy..).for_each(|mut slot| slot.wipe());
             self.pause();
         }
         Ok(())

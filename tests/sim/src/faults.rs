@@ -11,29 +11,28 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine::{self, Faults, HostId, Link};
-use crate::nodes::Seat;
+use crate::nodes::{NodeSlot, occupied_hosts};
 use crate::scaling::Scaling;
-use crate::scenario::whole;
+use crate::scenario::cluster_healthy;
 use crate::transactions::{BURST, until_burst};
 
-/// The shortest time between two troubles.
-const PAUSE: Duration = Duration::from_millis(50);
-/// The longest one, which differs between stories.
-const CALM: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(10);
-/// How long something stays wrong.
-const LASTS: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(6);
-/// How long after a change of the cluster something may go wrong: in the middle of it, that is.
-const MIDDLE: Duration = Duration::from_millis(300);
-/// The most seconds by which a wall clock is set wrong.
-const WRONG: i64 = 100;
-/// The fewest nodes that others may leave behind, and of which one may lose what it had.
-const FEWEST: usize = 3;
+/// The shortest time between two faults.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
+/// Each seed draws the longest time between two faults from this range.
+const MAX_INTERVAL: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(10);
+const FAULT_DURATION: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(6);
+/// The longest delay from a cluster change to the next fault, so that the fault interrupts the change.
+const MAX_DELAY_AFTER_CHANGE: Duration = Duration::from_millis(300);
+/// The largest wall clock error, in seconds.
+const MAX_CLOCK_ERROR: i64 = 100;
+/// The smallest cluster that a leave may result in, and in which a node may lose data.
+const MIN_NODES: usize = 3;
 /// The host of the thin clients.
 pub const CLIENTS: HostId = 0;
-/// What a node says that has to begin as a new one.
+/// Part of the error of a node that must rejoin with an empty disk.
 const REMOVED: &str = "was removed from the cluster";
 
-/// What can go wrong, or be changed.
+/// A fault or cluster change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Kill,
@@ -73,14 +72,14 @@ const CHANGES: [Kind; 7] = [
     Kind::Split,
     Kind::Split,
 ];
-/// What may hit a node of a split at a chosen stage.
+/// The faults that may hit a node at a chosen stage of a split.
 const DURING_SPLITS: [Kind; 6] =
     [Kind::Kill, Kind::PowerCut, Kind::TornWrites, Kind::Blackout, Kind::Pause, Kind::Isolated];
 const STAGES: [&str; 2] = ["copying", "finishing"];
 /// How long a split may take to reach a stage, and about how long it stays there.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(2);
-const STAGE: Duration = Duration::from_millis(130);
-/// With fewer than three replicas, these could make a partition unavailable for good.
+const STAGE_DURATION: Duration = Duration::from_millis(130);
+/// With fewer than three replicas, these could make a partition permanently unavailable.
 const DESTRUCTIVE: [Kind; 4] =
     [Kind::FailingReads, Kind::FlippedBit, Kind::LostDisk, Kind::OldCopy];
 
@@ -107,7 +106,7 @@ const KINDS: [Kind; 20] = [
     Kind::WrongWallClock,
 ];
 
-/// The names of all kinds, as they are counted.
+/// The names of all faults in the summary.
 pub fn names() -> impl Iterator<Item = String> {
     let kinds = KINDS.iter().chain(&CHANGES).chain(&[Kind::LostResponses]);
     kinds.map(|kind| format!("{kind:?}")).chain(STAGES.map(at_stage))
@@ -117,9 +116,9 @@ fn at_stage(stage: &str) -> String {
     format!("(while {stage})")
 }
 
-/// How it is made good again.
+/// The action that ends a fault.
 #[derive(Clone, Copy, Debug)]
-enum Cure {
+enum Repair {
     Start(usize),
     Resume(HostId),
     Links,
@@ -127,83 +126,84 @@ enum Cure {
     WallClock(HostId),
 }
 
-/// Makes trouble, and keeps count.
-pub struct Trouble {
+/// Injects and counts faults.
+pub struct FaultInjector {
     random: SmallRng,
     client: Client,
     scaling: Scaling,
-    /// What may go wrong in this story.
+    /// The faults enabled for this seed.
     kinds: Vec<Kind>,
-    /// How much time there is between two troubles.
-    calm: Range<Duration>,
-    cures: Vec<(Duration, Cure)>,
-    /// The only host whose disk loses what it had: as many others as are needed keep it.
-    unlucky: Option<HostId>,
+    /// The time between two faults.
+    interval: Range<Duration>,
+    repairs: Vec<(Duration, Repair)>,
+    /// The only host that may lose data, so that enough replicas stay intact.
+    data_loss_host: Option<HostId>,
     pub counts: BTreeMap<String, u64>,
-    /// What a node has said that it may not say.
-    pub complaint: Option<String>,
+    /// The first corruption error on a host that lost no data.
+    pub violation: Option<String>,
 }
 
-impl Trouble {
-    /// Each story has some kinds of trouble, so that none hides behind the others.
-    pub fn new(seed: u64, client: Client, scaling: Scaling) -> Trouble {
+impl FaultInjector {
+    /// Each seed enables a random subset of the faults, so that no fault is always masked by others.
+    pub fn new(seed: u64, client: Client, scaling: Scaling) -> FaultInjector {
         let mut random = SmallRng::seed_from_u64(seed);
         let share = random.random_range(0.2..1.0);
         let allowed = |kind: &Kind| !(scaling.few_replicas && DESTRUCTIVE.contains(kind));
         let kinds =
             KINDS.into_iter().filter(|_| random.random_bool(share)).filter(allowed).collect();
-        let calm = PAUSE..random.random_range(CALM);
-        let (cures, counts) = (Vec::new(), BTreeMap::new());
-        Trouble {
+        let interval = MIN_INTERVAL..random.random_range(MAX_INTERVAL);
+        let (repairs, counts) = (Vec::new(), BTreeMap::new());
+        FaultInjector {
             random,
             client,
             scaling,
             kinds,
-            calm,
-            cures,
-            unlucky: None,
+            interval,
+            repairs,
+            data_loss_host: None,
             counts,
-            complaint: None,
+            violation: None,
         }
     }
 
-    /// Makes trouble for that long.
-    pub fn make(&mut self, seats: &mut [Seat], span: Duration) {
+    /// Injects faults for `span`.
+    pub fn run(&mut self, slots: &mut [NodeSlot], span: Duration) {
         let end = machine::elapsed() + span;
-        let (mut calm, mut first) = (self.calm.clone(), Some(Kind::Split));
+        let (mut interval, mut first) = (self.interval.clone(), Some(Kind::Split));
         while machine::elapsed() < end {
-            thread::sleep(self.draw(&calm));
+            thread::sleep(self.draw(&interval));
             // Commits are short, so a fault at a random time would rarely interrupt one. A fault that is meant to
             // interrupt a change of the cluster is not delayed.
-            if calm == self.calm && self.random.random_bool(0.7) {
+            if interval == self.interval && self.random.random_bool(0.7) {
                 thread::sleep(until_burst() + self.draw(&(Duration::ZERO..BURST)));
             }
-            calm = self.calm.clone();
-            self.cure(seats, machine::elapsed());
-            self.start_ended(seats);
+            interval = self.interval.clone();
+            self.repair(slots, machine::elapsed());
+            self.restart_exited(slots);
             let change = self.kinds.is_empty() || self.random.random_bool(0.3);
             let kinds = if change { &CHANGES[..] } else { &self.kinds };
             let kind = first.take().unwrap_or(kinds[self.random.random_range(0..kinds.len())]);
-            let taken: Vec<usize> = (0..seats.len()).filter(|seat| seats[*seat].taken).collect();
-            let number = taken[self.random.random_range(0..taken.len())];
-            if self.inject(kind, number, seats) && change {
-                calm = Duration::ZERO..MIDDLE;
+            let occupied: Vec<usize> =
+                (0..slots.len()).filter(|slot| slots[*slot].occupied).collect();
+            let number = occupied[self.random.random_range(0..occupied.len())];
+            if self.inject(kind, number, slots) && change {
+                interval = Duration::ZERO..MAX_DELAY_AFTER_CHANGE;
             }
         }
     }
 
-    /// Begins a fault if that is possible now, counts it and plans its end.
-    fn inject(&mut self, kind: Kind, number: usize, seats: &mut [Seat]) -> bool {
-        let Some(cure) = self.begin(kind, number, seats) else { return false };
-        tracing::info!(?kind, number, ?cure, "trouble");
+    /// Starts a fault if that is possible now, counts it and schedules its repair.
+    fn inject(&mut self, kind: Kind, number: usize, slots: &mut [NodeSlot]) -> bool {
+        let Some(repair) = self.begin(kind, number, slots) else { return false };
+        tracing::info!(?kind, number, cure = ?repair, "injected a fault");
         *self.counts.entry(format!("{kind:?}")).or_default() += 1;
-        let at = machine::elapsed() + self.draw(&LASTS);
-        self.cures.extend(cure.map(|cure| (at, cure)));
+        let at = machine::elapsed() + self.draw(&FAULT_DURATION);
+        self.repairs.extend(repair.map(|repair| (at, repair)));
         true
     }
 
-    /// Asks for a split, and mostly has one of its nodes fail at a random point of a random stage.
-    fn split(&mut self, seats: &mut [Seat]) -> Option<()> {
+    /// Requests a split, and usually fails one of its nodes at a random point of a random stage.
+    fn split(&mut self, slots: &mut [NodeSlot]) -> Option<()> {
         let partitions = self.client.scaling(CallOptions::default()).wait().ok()?.partitions;
         let allowed = partitions.into_iter().filter(|it| self.scaling.may_split(it.root.into()));
         let chosen = allowed.choose(&mut self.random)?;
@@ -211,7 +211,7 @@ impl Trouble {
         let Some(stage) = STAGES.get(self.random.random_range(0..=STAGES.len())) else {
             // Writes that the parent has applied are then retried in its children.
             if self.random.random_bool(0.5) {
-                self.inject(Kind::LostResponses, 0, seats);
+                self.inject(Kind::LostResponses, 0, slots);
             }
             return Some(());
         };
@@ -224,51 +224,51 @@ impl Trouble {
             if machine::elapsed() >= deadline {
                 return Some(());
             }
-            thread::sleep(STAGE / 20);
+            thread::sleep(STAGE_DURATION / 20);
         }
-        thread::sleep(self.draw(&(Duration::ZERO..STAGE)));
-        let holds = |seat: &usize| {
-            seats[*seat].node().is_some_and(|it| chosen.nodes.contains(&it.id().to_string()))
+        thread::sleep(self.draw(&(Duration::ZERO..STAGE_DURATION)));
+        let holds = |slot: &usize| {
+            slots[*slot].node().is_some_and(|it| chosen.nodes.contains(&it.id().to_string()))
         };
         let kind = DURING_SPLITS.into_iter().choose(&mut self.random)?;
-        if let Some(number) = (0..seats.len()).filter(holds).choose(&mut self.random)
-            && self.inject(kind, number, seats)
+        if let Some(number) = (0..slots.len()).filter(holds).choose(&mut self.random)
+            && self.inject(kind, number, slots)
         {
             *self.counts.entry(at_stage(stage)).or_default() += 1;
         }
         Some(())
     }
 
-    /// Nothing is wrong any more.
-    pub fn end(&mut self, seats: &mut [Seat]) {
-        self.cure(seats, Duration::MAX);
+    /// Repairs all faults.
+    pub fn heal(&mut self, slots: &mut [NodeSlot]) {
+        self.repair(slots, Duration::MAX);
         machine::heal();
-        self.start_ended(seats);
+        self.restart_exited(slots);
     }
 
-    /// Does what whoever runs the nodes does about those that have ended by themselves: one that has left is gone, one
-    /// that has lost something begins as a new one, and all others are started again.
-    fn start_ended(&mut self, seats: &mut [Seat]) {
-        for number in 0..seats.len() {
-            let Some(why) = seats[number].ended() else { continue };
-            let host = seats[number].host();
-            tracing::warn!(host, ?why, "the node has ended");
-            match why.as_ref().map(Error::kind) {
-                None => seats[number].wipe(),
+    /// Handles exited nodes as an operator would: a node that left is wiped, a corrupt or removed one rejoins with an
+    /// empty disk, and all others are restarted.
+    fn restart_exited(&mut self, slots: &mut [NodeSlot]) {
+        for number in 0..slots.len() {
+            let Some(reason) = slots[number].take_exit() else { continue };
+            let host = slots[number].host();
+            tracing::warn!(host, why = ?reason, "the node exited");
+            match reason.as_ref().map(Error::kind) {
+                None => slots[number].wipe(),
                 Some(Code::Corruption) => {
-                    if self.unlucky != Some(host) {
-                        let why =
-                            format!("host {host} has lost nothing, and its node says: {why:?}");
-                        self.complaint.get_or_insert(why);
+                    if self.data_loss_host != Some(host) {
+                        let reason =
+                            format!("host {host} lost no data, but reports corruption: {reason:?}");
+                        self.violation.get_or_insert(reason);
                     }
-                    seats[number].wipe();
-                    start(seats, number);
+                    slots[number].wipe();
+                    start(slots, number);
                 }
                 Some(_) => {
-                    if why.is_some_and(|why| why.to_string().contains(REMOVED)) {
-                        seats[number].wipe();
+                    if reason.is_some_and(|reason| reason.to_string().contains(REMOVED)) {
+                        slots[number].wipe();
                     }
-                    start(seats, number);
+                    start(slots, number);
                 }
             }
         }
@@ -278,159 +278,164 @@ impl Trouble {
         self.random.random_range(range.clone())
     }
 
-    fn cure(&mut self, seats: &mut [Seat], now: Duration) {
-        let cures = self.cures.drain(..);
-        let (due, left) = cures.partition::<Vec<_>, _>(|(at, _)| *at <= now);
-        self.cures = left;
-        for (_, cure) in due {
-            match cure {
-                Cure::Start(seat) => start(seats, seat),
-                Cure::Resume(host) => machine::resume(host),
-                Cure::Links => machine::heal_links(),
-                Cure::Disk(host) => machine::heal_disk(host),
-                Cure::WallClock(host) => machine::set_wall_clock(host, 0),
+    fn repair(&mut self, slots: &mut [NodeSlot], now: Duration) {
+        let repairs = self.repairs.drain(..);
+        let (due, remaining) = repairs.partition::<Vec<_>, _>(|(at, _)| *at <= now);
+        self.repairs = remaining;
+        for (_, repair) in due {
+            match repair {
+                Repair::Start(slot) => start(slots, slot),
+                Repair::Resume(host) => machine::resume(host),
+                Repair::Links => machine::heal_links(),
+                Repair::Disk(host) => machine::heal_disk(host),
+                Repair::WallClock(host) => machine::set_wall_clock(host, 0),
             }
         }
     }
 
-    /// Begins something, if that can be now; how it ends, if it does not end by itself.
-    fn begin(&mut self, kind: Kind, number: usize, seats: &mut [Seat]) -> Option<Option<Cure>> {
-        let host = seats[number].host();
+    /// Starts a fault and returns its repair, if it needs one. The outer `None` means the fault is not possible now.
+    fn begin(
+        &mut self,
+        kind: Kind,
+        number: usize,
+        slots: &mut [NodeSlot],
+    ) -> Option<Option<Repair>> {
+        let host = slots[number].host();
         match kind {
-            Kind::Kill | Kind::PowerCut | Kind::TornWrites if seats[number].is_down() => None,
+            Kind::Kill | Kind::PowerCut | Kind::TornWrites if slots[number].is_down() => None,
             Kind::Kill => {
-                seats[number].kill();
-                Some(Some(Cure::Start(number)))
+                slots[number].kill();
+                Some(Some(Repair::Start(number)))
             }
             Kind::PowerCut | Kind::TornWrites => {
-                seats[number].cut_power(kind == Kind::TornWrites);
-                Some(Some(Cure::Start(number)))
+                slots[number].cut_power(kind == Kind::TornWrites);
+                Some(Some(Repair::Start(number)))
             }
             Kind::Blackout => {
-                // All at once: only what is on their disks is left.
-                for number in (0..seats.len()).filter(|seat| seats[*seat].taken).collect::<Vec<_>>() {
-                    seats[number].cut_power(true);
-                    let at = machine::elapsed() + self.draw(&LASTS);
-                    self.cures.push((at, Cure::Start(number)));
+                // All nodes lose power at once, so only data on disk survives.
+                for number in (0..slots.len()).filter(|slot| slots[*slot].occupied).collect::<Vec<_>>() {
+                    slots[number].cut_power(true);
+                    let at = machine::elapsed() + self.draw(&FAULT_DURATION);
+                    self.repairs.push((at, Repair::Start(number)));
                 }
                 Some(None)
             }
             Kind::Pause => {
                 machine::pause(host);
-                Some(Some(Cure::Resume(host)))
+                Some(Some(Repair::Resume(host)))
             }
             Kind::Isolated | Kind::OneWay | Kind::Bridge | Kind::SlowLinks | Kind::LossyLinks => {
-                self.spoil_links(kind, host, seats.len());
-                Some(Some(Cure::Links))
+                self.degrade_links(kind, host, slots.len());
+                Some(Some(Repair::Links))
             }
             Kind::SlowDisk | Kind::HungDisk | Kind::FailingSyncs | Kind::FailingReads => {
-                let of_thousand = self.random.random_range(1..300);
-                let usual = Faults::default();
+                let per_mille = self.random.random_range(1..300);
+                let defaults = Faults::default();
                 machine::set_faults(
                     host,
                     match kind {
                         Kind::SlowDisk => Faults {
-                            sync: Duration::from_millis(1)..self.draw(&LASTS) / 4,
-                            ..usual
+                            sync: Duration::from_millis(1)..self.draw(&FAULT_DURATION) / 4,
+                            ..defaults
                         },
-                        Kind::HungDisk => Faults { hung: true, ..usual },
-                        Kind::FailingSyncs => Faults { failing_syncs: of_thousand, ..usual },
-                        _ => Faults { failing_reads: of_thousand, ..usual },
+                        Kind::HungDisk => Faults { hung: true, ..defaults },
+                        Kind::FailingSyncs => Faults { failing_syncs: per_mille, ..defaults },
+                        _ => Faults { failing_reads: per_mille, ..defaults },
                     },
                 );
-                Some(Some(Cure::Disk(host)))
+                Some(Some(Repair::Disk(host)))
             }
             Kind::FullDisk => {
-                machine::leave_room(host, self.random.random_range(0..1 << 22));
-                Some(Some(Cure::Disk(host)))
+                machine::set_free_space(host, self.random.random_range(0..1 << 22));
+                Some(Some(Repair::Disk(host)))
             }
-            // What is lost with these is lost for good, so all else must be there.
+            // These lose data permanently, so the cluster must be otherwise healthy.
             Kind::FlippedBit | Kind::LostDisk | Kind::OldCopy
-                // Only then does every node answer.
-                if taken(seats) < FEWEST
-                    || !self.cures.is_empty()
-                    || *self.unlucky.get_or_insert(host) != host
-                    || whole(seats, &self.client).is_err() =>
+                // Every node responds only if no other fault is active.
+                if occupied_count(slots) < MIN_NODES
+                    || !self.repairs.is_empty()
+                    || *self.data_loss_host.get_or_insert(host) != host
+                    || cluster_healthy(slots, &self.client).is_err() =>
             {
                 None
             }
             Kind::FlippedBit => {
-                let flipped = machine::flip(host, ".log");
+                let flipped = machine::flip_bit(host, ".log");
                 if flipped {
-                    // Whoever has it in memory does not look.
-                    seats[number].kill();
+                    // A running node has the data in memory and would not read the file.
+                    slots[number].kill();
                 }
-                flipped.then_some(Some(Cure::Start(number)))
+                flipped.then_some(Some(Repair::Start(number)))
             }
             Kind::LostDisk => {
-                seats[number].wipe();
-                start(seats, number);
+                slots[number].wipe();
+                start(slots, number);
                 Some(None)
             }
             Kind::OldCopy => {
                 let copy = machine::copy_disk(host);
-                thread::sleep(self.draw(&LASTS));
-                seats[number].kill();
+                thread::sleep(self.draw(&FAULT_DURATION));
+                slots[number].kill();
                 machine::restore_disk(host, copy);
-                start(seats, number);
-                // A peer that crashes can forget what it saw in its last seconds.
+                start(slots, number);
+                // A peer that crashes can lose its last few seconds of observations.
                 thread::sleep(Duration::from_secs(1));
                 Some(None)
             }
             Kind::CutLink => {
-                let others = seats.iter().filter(|seat| seat.taken && seat.host() != host);
+                let others = slots.iter().filter(|slot| slot.occupied && slot.host() != host);
                 let other = others.choose(&mut self.random)?.host();
                 machine::link(host, other, Link::cut());
                 machine::link(other, host, Link::cut());
-                Some(Some(Cure::Links))
+                Some(Some(Repair::Links))
             }
             Kind::LostResponses => {
-                seats.iter().for_each(|seat| machine::link(seat.host(), CLIENTS, Link::cut()));
-                Some(Some(Cure::Links))
+                slots.iter().for_each(|slot| machine::link(slot.host(), CLIENTS, Link::cut()));
+                Some(Some(Repair::Links))
             }
             Kind::WrongWallClock => {
-                machine::set_wall_clock(host, self.random.random_range(-WRONG..=WRONG));
-                Some(Some(Cure::WallClock(host)))
+                machine::set_wall_clock(host, self.random.random_range(-MAX_CLOCK_ERROR..=MAX_CLOCK_ERROR));
+                Some(Some(Repair::WallClock(host)))
             }
             Kind::Join => {
-                let free = (0..seats.len()).find(|seat| !seats[*seat].taken)?;
-                start(seats, free);
+                let free = (0..slots.len()).find(|slot| !slots[*slot].occupied)?;
+                start(slots, free);
                 Some(None)
             }
-            Kind::Leave if taken(seats) <= FEWEST => None,
+            Kind::Leave if occupied_count(slots) <= MIN_NODES => None,
             Kind::Leave => {
-                let node = seats[number].node()?;
+                let node = slots[number].node()?;
                 self.client.leave(node.id(), CallOptions::default()).wait().ok().map(|()| None)
             }
             Kind::Transfer => {
-                let node = seats[number].node()?;
+                let node = slots[number].node()?;
                 let partitions = self.client.scaling(CallOptions::default()).wait().ok()?.partitions;
                 let partition = PartitionId(partitions.iter().choose(&mut self.random)?.partition);
-                let asked = self.client.transfer(partition, node.id(), CallOptions::default());
-                asked.wait().ok().map(|()| None)
+                let transfer = self.client.transfer(partition, node.id(), CallOptions::default());
+                transfer.wait().ok().map(|()| None)
             }
-            Kind::Split => self.split(seats).map(|()| None),
+            Kind::Split => self.split(slots).map(|()| None),
             Kind::ReplicationFactor => {
-                let (mut change, least) = (Rescale::default(), if self.scaling.few_replicas { 1 } else { 3 });
-                change.replication_factor = Some(self.random.random_range(least..=least + 2));
+                let (mut change, min) = (Rescale::default(), if self.scaling.few_replicas { 1 } else { 3 });
+                change.replication_factor = Some(self.random.random_range(min..=min + 2));
                 self.client.rescale(change, CallOptions::default()).wait().ok().map(|_| None)
             }
         }
     }
 
-    fn spoil_links(&mut self, kind: Kind, host: HostId, seats: usize) {
+    fn degrade_links(&mut self, kind: Kind, host: HostId, slots: usize) {
         let outwards = self.random.random_bool(0.5);
-        let delay = Duration::from_millis(1)..self.draw(&LASTS) / 10;
+        let delay = Duration::from_millis(1)..self.draw(&FAULT_DURATION) / 10;
         let lost = self.random.random_range(1..300);
-        // Clients may reach a node that others do not, and be told what is over.
+        // Clients may still reach an isolated node, whose state is stale.
         let first = usize::from(self.random.random_bool(0.5));
-        for from in first..=seats {
-            for to in (first..=seats).filter(|to| *to != from) {
+        for from in first..=slots {
+            for to in (first..=slots).filter(|to| *to != from) {
                 let link = match kind {
                     Kind::Isolated if from == host || to == host => Link::cut(),
                     Kind::OneWay if outwards && from == host => Link::cut(),
                     Kind::OneWay if !outwards && to == host => Link::cut(),
-                    // Two halves, and one host that both of them hear.
+                    // Two halves, and one host connected to both.
                     Kind::Bridge if from % 2 != to % 2 && ![from, to].contains(&host) => {
                         Link::cut()
                     }
@@ -444,13 +449,13 @@ impl Trouble {
     }
 }
 
-fn taken(seats: &[Seat]) -> usize {
-    seats.iter().filter(|seat| seat.taken).count()
+fn occupied_count(slots: &[NodeSlot]) -> usize {
+    slots.iter().filter(|slot| slot.occupied).count()
 }
 
-fn start(seats: &mut [Seat], number: usize) {
-    if seats[number].is_down() {
-        let hosts = seats.iter().filter(|seat| seat.taken).map(Seat::host).collect::<Vec<_>>();
-        seats[number].start(&hosts);
+fn start(slots: &mut [NodeSlot], number: usize) {
+    if slots[number].is_down() {
+        let hosts = occupied_hosts(slots);
+        slots[number].start(&hosts);
     }
 }

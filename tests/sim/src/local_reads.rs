@@ -1,6 +1,6 @@
 //! `--local-reads`: most nodes have the setting, and the workloads send lease reads to any replica.
 //!
-//! A read lease is too short for two random faults to meet in it, so [`check`] aims them at one.
+//! A read lease is too short for two random faults to coincide in it, so [`check`] times them deliberately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +13,14 @@ use kvcore::api::{Bytes, CallOptions, Client, Consistency, PartitionId, Rescale}
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::clients::with_timeout;
 use crate::machine::{self, Faults, HostId, Link};
-use crate::nodes::Seat;
-use crate::scenario::{RECOVERY, at_rest, wait};
+use crate::nodes::NodeSlot;
+use crate::scenario::{RECOVERY_TIMEOUT, wait_healthy, wait_until};
 
 const KEY: Bytes = Bytes::from_static(b"local");
 /// The timeout of a call, and the longest pause between two.
-const CALL: Duration = Duration::from_millis(50);
+const CALL_TIMEOUT: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(20);
 /// The longest that a failed holder may delay writes.
 const MAX_DELAY: Duration = Duration::from_secs(1);
@@ -48,43 +49,43 @@ struct History {
 /// Runs the faults on three nodes with one partition, and leaves the hosts empty.
 pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
-    let mut seats = [1, 2, 3].map(|host| Seat::new(host, None));
-    for seat in &mut seats {
-        (seat.bootstrap_expect, seat.auto) = (Some(3), true);
-        seat.start(&[1, 2, 3]);
+    let mut slots = [1, 2, 3].map(|host| NodeSlot::new(host, None));
+    for slot in &mut slots {
+        (slot.bootstrap_expect, slot.auto) = (Some(3), true);
+        slot.start(&[1, 2, 3]);
     }
-    // These two change the cluster for good.
+    // These two change the cluster permanently.
     let last = if seed.is_multiple_of(2) { Fault::LeaderRestart } else { Fault::Removal };
     for fault in [Fault::Transfer, Fault::Pause, Fault::HungDisk, Fault::Isolation, last] {
         let history = Arc::new(History::default());
-        let result = run(fault, &mut seats, &history, &mut random);
+        let result = run(fault, &mut slots, &history, &mut random);
         history.stopped.store(true, SeqCst);
         if history.stale.load(SeqCst) {
             return Err(format!("{fault:?}: a local read was stale"));
         }
-        result.map_err(|why| format!("local reads, {fault:?}: {why}"))?;
+        result.map_err(|reason| format!("local reads, {fault:?}: {reason}"))?;
         *counts.entry("(targeted local reads)".into()).or_default() += history.local.load(SeqCst);
     }
-    seats.iter_mut().for_each(Seat::wipe);
+    slots.iter_mut().for_each(NodeSlot::wipe);
     Ok(())
 }
 
 fn run(
     fault: Fault,
-    seats: &mut [Seat; 3],
+    slots: &mut [NodeSlot; 3],
     history: &Arc<History>,
     random: &mut SmallRng,
 ) -> Result<(), String> {
-    wait(RECOVERY, || seats.iter().try_for_each(at_rest))?;
-    let leader = leader_of(seats).ok_or("there is no leader")?;
+    wait_healthy(slots)?;
+    let leader = leader_of(slots).ok_or("there is no leader")?;
     let holder = (leader + random.random_range(1..3)) % 3;
     let other = 3 - leader - holder;
-    repeat(&seats[other], history, random.random(), write);
-    repeat(&seats[holder], history, random.random(), read);
-    wait(RECOVERY, || (history.local.load(SeqCst) > 5).then_some(()).ok_or("no lease".into()))?;
+    repeat(&slots[other], history, random.random(), write);
+    repeat(&slots[holder], history, random.random(), read);
+    wait_until(RECOVERY_TIMEOUT, "no lease", || history.local.load(SeqCst) > 5)?;
     thread::sleep(random.random_range(Duration::ZERO..10 * PAUSE));
-    let (host, node) = (seats[holder].host(), seats[other].node().unwrap());
-    let (admin, follows) = (node.client().unwrap(), leader_of(seats) == Some(leader));
+    let (host, node) = (slots[holder].host(), slots[other].node().unwrap());
+    let (admin, follows) = (node.client().unwrap(), leader_of(slots) == Some(leader));
     match fault {
         Fault::Transfer => {
             drop(admin.transfer(PartitionId(0), node.id(), CallOptions::default()).wait());
@@ -95,16 +96,16 @@ fn run(
             drop(admin.rescale(change, CallOptions::default()).wait());
         }
         Fault::LeaderRestart => {
-            // Only a follower that has not heard from the leader would vote.
-            isolate(seats[other].host());
+            // Only a follower without recent leader contact would vote.
+            isolate(slots[other].host());
             thread::sleep(4 * MAX_DELAY);
-            seats[leader].kill();
+            slots[leader].kill();
             machine::heal_links();
             // With the default timeout, the lease would end before the election.
-            seats[leader].election = Some(Duration::from_millis(100));
-            seats[leader].start(&[]);
+            slots[leader].election = Some(Duration::from_millis(100));
+            slots[leader].start(&[]);
             // A starting node would wait for a member that is cut off.
-            thread::sleep(CALL);
+            thread::sleep(CALL_TIMEOUT);
         }
         Fault::Pause | Fault::HungDisk | Fault::Isolation => {}
     }
@@ -113,7 +114,7 @@ fn run(
         Fault::HungDisk => machine::set_faults(host, Faults { hung: true, ..Faults::default() }),
         _ => isolate(host),
     }
-    thread::sleep(CALL);
+    thread::sleep(CALL_TIMEOUT);
     let before = history.writes.load(SeqCst);
     thread::sleep(MAX_DELAY);
     let resumed = history.writes.load(SeqCst) > before;
@@ -135,15 +136,15 @@ fn isolate(host: HostId) {
     }
 }
 
-fn leader_of(seats: &[Seat]) -> Option<usize> {
-    let status = |seat: &Seat| seat.node()?.status().wait().ok();
-    seats.iter().position(|seat| status(seat).is_some_and(|status| status.leaders > 0))
+fn leader_of(slots: &[NodeSlot]) -> Option<usize> {
+    let status = |slot: &NodeSlot| slot.node()?.status().wait().ok();
+    slots.iter().position(|slot| status(slot).is_some_and(|status| status.leaders > 0))
 }
 
 /// Makes calls in a node's own process.
-fn repeat(seat: &Seat, history: &Arc<History>, seed: u64, call: fn(&Client, &History)) {
-    let (node, history) = (seat.node().unwrap(), history.clone());
-    machine::spawn_on(seat.host(), move || {
+fn repeat(slot: &NodeSlot, history: &Arc<History>, seed: u64, call: fn(&Client, &History)) {
+    let (node, history) = (slot.node().unwrap(), history.clone());
+    machine::spawn_on(slot.host(), move || {
         let (client, mut random) = (node.client().unwrap(), SmallRng::seed_from_u64(seed));
         while !history.stopped.load(SeqCst) {
             call(&client, &history);
@@ -153,7 +154,7 @@ fn repeat(seat: &Seat, history: &Arc<History>, seed: u64, call: fn(&Client, &His
 }
 
 fn options() -> CallOptions {
-    CallOptions { timeout: Some(CALL), consistency: Consistency::Lease, ..CallOptions::default() }
+    CallOptions { consistency: Consistency::Lease, ..with_timeout(CALL_TIMEOUT) }
 }
 
 fn write(client: &Client, history: &History) {

@@ -3,7 +3,7 @@
 //! Each seed runs in its own process, so its history depends on nothing else. `--seed N` replays a seed;
 //! `LOG=debug` adds the nodes' logs.
 
-// The whole program is a test: whatever goes wrong here is a failed one.
+// The whole program is a test, so a panic is a test failure.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 #![allow(clippy::indexing_slicing, clippy::print_stdout, missing_docs)]
 
@@ -38,16 +38,16 @@ use clap::Parser;
 /// Simulates clusters, one for each seed.
 #[derive(Parser)]
 pub struct Options {
-    /// How many seeds.
+    /// The number of seeds.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first one.
+    /// The first seed.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Only this one, in this process.
+    /// Runs only this seed, in this process.
     #[arg(long)]
     seed: Option<u64>,
-    /// Nothing goes wrong.
+    /// Injects no faults.
     #[arg(long)]
     quiet: bool,
     /// Instances are replaced by deploys, in place of the usual faults.
@@ -60,12 +60,12 @@ pub struct Options {
     #[arg(long)]
     local_reads: bool,
     /// The hosts that may run nodes. Above 7, all but two start before the faults, and partitions split by themselves.
-    #[arg(long, default_value_t = scenario::HOSTS, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(7..=scenario::MOST_HOSTS as u64))]
+    #[arg(long, default_value_t = scenario::HOSTS, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(7..=scenario::MAX_HOSTS as u64))]
     hosts: usize,
-    /// The bug that is planted, and is to be found: one of `kvcore::types::Bug`.
-    #[arg(long)]
-    plant: Option<String>,
-    /// Writes each step of a seed there, to be compared with another run of it.
+    /// Injects a bug that some seed must detect: a variant of `kvcore::types::Bug`.
+    #[arg(long, alias = "plant")]
+    inject: Option<String>,
+    /// Writes each step of a seed to this file, for comparison with another run.
     #[arg(long)]
     steps: Option<PathBuf>,
 }
@@ -73,43 +73,43 @@ pub struct Options {
 fn main() -> ExitCode {
     let options = Options::parse();
     if cfg!(not(feature = "machine")) {
-        eprintln!("sim: this is to be built by `make sim`");
+        eprintln!("sim: build this program with `make sim`");
         return ExitCode::FAILURE;
     }
     let Some(seed) = options.seed else { return runs::run(&options) };
-    machine::have_same_surroundings(options.plant.as_deref());
-    // In a thread of its own: hash tables draw numbers for each thread when it makes the first, and this one's are the story's.
-    std::thread::spawn(listen).join().unwrap();
-    panic::set_hook(Box::new(|why| {
-        // Nobody in a node may panic, whoever would catch it.
-        eprintln!("{}\n{why}", Backtrace::capture());
+    machine::reexec_deterministically(options.inject.as_deref());
+    // In another thread: a thread's first hash map draws random keys, and this thread's must come from the seed.
+    std::thread::spawn(init_logging).join().unwrap();
+    panic::set_hook(Box::new(|info| {
+        // Any panic fails the run, even one that a node would catch.
+        eprintln!("{}\n{info}", Backtrace::capture());
         machine::exit(101);
     }));
-    let told = scenario::tell(seed, &options);
-    println!("{}", serde_json::to_string(&told).unwrap());
+    let report = scenario::run_seed(seed, &options);
+    println!("{}", serde_json::to_string(&report).unwrap());
     if let Some(file) = options.steps {
         let steps = machine::steps();
         std::fs::write(file, steps).unwrap();
     }
-    // Without waiting for anybody: there may be threads of hosts that were killed.
-    machine::exit(i32::from(told.violation.is_some()))
+    // The threads of killed hosts never finish, so do not wait for them.
+    machine::exit(i32::from(report.violation.is_some()))
 }
 
-/// Has the nodes say what they do, if that is asked for.
-fn listen() {
+/// Installs a log subscriber with the filter in `LOG`.
+fn init_logging() {
     // Without a subscriber, nodes print a warning from another thread, and the run would differ from one with logs.
     let filter = std::env::var("LOG").unwrap_or_else(|_| "off".into());
-    let lines = tracing_subscriber::fmt().with_writer(said).with_ansi(false);
+    let lines = tracing_subscriber::fmt().with_writer(log_writer).with_ansi(false);
     lines.with_timer(Clock).with_env_filter(filter).init();
 }
 
-/// Where a line goes that has been put together.
-fn said() -> Stderr {
-    machine::speak(false);
+/// Called once a log line has been formatted.
+fn log_writer() -> Stderr {
+    machine::set_logging(false);
     std::io::stderr()
 }
 
-/// When and where something is said: with that each line begins.
+/// Prefixes each log line with the simulated time and the host.
 struct Clock;
 
 impl tracing_subscriber::fmt::time::FormatTime for Clock {
@@ -117,7 +117,7 @@ impl tracing_subscriber::fmt::time::FormatTime for Clock {
         &self,
         to: &mut tracing_subscriber::fmt::format::Writer<'_>,
     ) -> std::fmt::Result {
-        machine::speak(true);
-        write!(to, "{:10.4} {}", machine::elapsed().as_secs_f64(), machine::whereabouts())
+        machine::set_logging(true);
+        write!(to, "{:10.4} {}", machine::elapsed().as_secs_f64(), machine::current_host())
     }
 }

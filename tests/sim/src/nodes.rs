@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kvcore::api::{
-    Consistency, Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers,
+    Bytes, Consistency, Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers,
 };
 use kvcore::types::Token;
 use rand::SeedableRng;
@@ -14,7 +14,7 @@ use rand::seq::IndexedRandom;
 
 use crate::machine::{self, HostId};
 
-/// Partitions of the cluster.
+/// The number of initial partitions, also called roots.
 pub const PARTITIONS: u16 = 4;
 /// The last partition, to which no transaction or coordination workload writes. Aborted transactions and expiry use up
 /// revisions, so only here does the revision equal the number of recorded changes.
@@ -30,22 +30,21 @@ pub fn nearest_consistency() -> Consistency {
     if LOCAL_READS.load(Ordering::Relaxed) { Consistency::Lease } else { Consistency::Linearizable }
 }
 
-/// How a node is doing.
-enum Life {
+enum NodeState {
     /// There is no process.
     Down,
     Starting,
     Up(Node),
-    /// It has ended by itself.
-    Ended(Option<Error>),
+    /// The node exited on its own.
+    Exited(Option<Error>),
 }
 
 /// A host, and the node on it, if there is one.
-pub struct Seat {
+pub struct NodeSlot {
     host: HostId,
-    life: Arc<Mutex<Life>>,
-    /// Whether there is to be a node.
-    pub taken: bool,
+    state: Arc<Mutex<NodeState>>,
+    /// Whether this host should run a node.
+    pub occupied: bool,
     /// Set on the nodes that create the cluster.
     pub bootstrap_expect: Option<u16>,
     pub zone: Option<String>,
@@ -62,20 +61,20 @@ pub struct Seat {
 #[derive(Clone)]
 pub struct NodeHandle {
     pub host: HostId,
-    life: Arc<Mutex<Life>>,
+    state: Arc<Mutex<NodeState>>,
 }
 
 impl NodeHandle {
     /// The node, if it serves.
     pub fn node(&self) -> Option<Node> {
-        match &*self.life.lock().unwrap() {
-            Life::Up(node) => Some(node.clone()),
+        match &*self.state.lock().unwrap() {
+            NodeState::Up(node) => Some(node.clone()),
             _ => None,
         }
     }
 }
 
-/// Where the node of a host is dialled.
+/// The address of a host's node.
 pub fn address(host: HostId) -> String {
     format!("10.0.0.{}:{PORT}", host + 1)
 }
@@ -85,18 +84,28 @@ pub fn partition(key: &[u8]) -> usize {
     Token::of(key).partition(PARTITIONS).0.into()
 }
 
-/// Where the node of a host keeps its data.
+/// A key in partition `target` that starts with `name`.
+pub fn key_in(target: usize, name: &str) -> Bytes {
+    (0..).map(|n| Bytes::from(format!("{name} {n}"))).find(|key| partition(key) == target).unwrap()
+}
+
+/// The hosts that should run a node.
+pub fn occupied_hosts(slots: &[NodeSlot]) -> Vec<HostId> {
+    slots.iter().filter(|slot| slot.occupied).map(NodeSlot::host).collect()
+}
+
+/// The data directory of a host's node.
 pub fn data_dir(host: HostId) -> String {
     format!("/sim/{host}/data")
 }
 
-impl Seat {
-    pub fn new(host: HostId, timeouts_seed: Option<u64>) -> Seat {
+impl NodeSlot {
+    pub fn new(host: HostId, timeouts_seed: Option<u64>) -> NodeSlot {
         let timeouts = timeouts_seed.map(|seed| StdRng::seed_from_u64(seed << 8 | host as u64));
-        Seat {
+        NodeSlot {
             host,
-            life: Arc::new(Mutex::new(Life::Down)),
-            taken: false,
+            state: Arc::new(Mutex::new(NodeState::Down)),
+            occupied: false,
             bootstrap_expect: None,
             zone: None,
             ephemeral: false,
@@ -110,13 +119,13 @@ impl Seat {
         self.host
     }
 
-    fn life(&self) -> MutexGuard<'_, Life> {
-        self.life.lock().unwrap()
+    fn state(&self) -> MutexGuard<'_, NodeState> {
+        self.state.lock().unwrap()
     }
 
-    /// Starts a process there: it founds the cluster, or joins any of these hosts.
+    /// Starts a node that bootstraps the cluster or joins through `others`.
     pub fn start(&mut self, others: &[HostId]) {
-        self.taken = true;
+        self.occupied = true;
         let join = others.iter().filter(|other| **other != self.host);
         let election = self.timeouts.as_mut().and_then(|rng| [150, 300, 1000, 3000].choose(rng));
         let election = election.map(|ms| Duration::from_millis(*ms)).or(self.election);
@@ -125,6 +134,7 @@ impl Seat {
             data_dir: Some(data_dir(self.host).into()),
             join: join.map(|other| address(*other)).collect(),
             zone: self.zone.clone(),
+            // Bootstrap settings.
             founding: Founding {
                 partitions: (!self.auto).then_some(PARTITIONS),
                 ..Founding::default()
@@ -143,22 +153,23 @@ impl Seat {
         config.local_reads = LOCAL_READS.load(Ordering::Relaxed) && !self.host.is_multiple_of(4);
         config.bootstrap_expect =
             self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
-        *self.life() = Life::Starting;
-        let life = self.life.clone();
+        *self.state() = NodeState::Starting;
+        let state = self.state.clone();
         machine::spawn_on(self.host, move || {
-            let ended = match Node::start_with(config).wait() {
+            let exit_error = match Node::start_with(config).wait() {
                 Ok(node) => {
-                    *life.lock().unwrap() = Life::Up(node.clone());
+                    *state.lock().unwrap() = NodeState::Up(node.clone());
                     let departed = node.departed().wait().err();
-                    // Whoever closes it is told that it is closed, and knows.
-                    if departed.as_ref().is_some_and(|why| why.kind() == Kind::Closed) {
+                    // The thread that closed the node records the result.
+                    if departed.as_ref().is_some_and(|reason| reason.kind() == Kind::Closed) {
                         return;
                     }
                     departed.or(node.close().err())
                 }
                 Err(error) => Some(error),
             };
-            let before = std::mem::replace(&mut *life.lock().unwrap(), Life::Ended(ended));
+            let before =
+                std::mem::replace(&mut *state.lock().unwrap(), NodeState::Exited(exit_error));
             drop(before);
         });
     }
@@ -169,20 +180,20 @@ impl Seat {
     }
 
     pub fn handle(&self) -> NodeHandle {
-        NodeHandle { host: self.host, life: self.life.clone() }
+        NodeHandle { host: self.host, state: self.state.clone() }
     }
 
     pub fn is_down(&self) -> bool {
-        matches!(*self.life(), Life::Down | Life::Ended(_))
+        matches!(*self.state(), NodeState::Down | NodeState::Exited(_))
     }
 
-    /// Why the node has ended by itself, if it has: told once.
-    pub fn ended(&self) -> Option<Option<Error>> {
-        let mut life = self.life();
-        match std::mem::replace(&mut *life, Life::Down) {
-            Life::Ended(why) => Some(why),
+    /// Takes the node's exit status, if it has exited on its own.
+    pub fn take_exit(&self) -> Option<Option<Error>> {
+        let mut state = self.state();
+        match std::mem::replace(&mut *state, NodeState::Down) {
+            NodeState::Exited(reason) => Some(reason),
             other => {
-                *life = other;
+                *state = other;
                 None
             }
         }
@@ -190,34 +201,35 @@ impl Seat {
 
     /// SIGKILL.
     pub fn kill(&mut self) {
-        self.forget();
+        self.leak_node();
         machine::kill(self.host);
     }
 
-    /// No more power.
+    /// Cuts the host's power.
     pub fn cut_power(&mut self, torn: bool) {
-        self.forget();
+        self.leak_node();
         machine::cut_power(self.host, torn);
     }
 
-    /// A new disk, with nothing on it, and nobody who uses it.
+    /// Kills the node, erases its disk and frees the slot.
     pub fn wipe(&mut self) {
         self.kill();
         machine::wipe(self.host);
-        self.taken = false;
+        self.occupied = false;
     }
 
-    /// Whoever drops a node waits for its threads, which will never do anything again.
-    fn forget(&mut self) {
-        std::mem::forget(std::mem::replace(&mut *self.life(), Life::Down));
+    /// Dropping the node would wait for its threads, which never run again.
+    fn leak_node(&mut self) {
+        std::mem::forget(std::mem::replace(&mut *self.state(), NodeState::Down));
     }
 
-    /// Has the node stop in an orderly way; returns before it has.
+    /// Starts a graceful shutdown. Does not wait.
     pub fn close(&self) {
-        let (life, node) = (self.life.clone(), self.node());
+        let (state, node) = (self.state.clone(), self.node());
         machine::spawn_on(self.host, move || {
             let closed = node.map_or(Ok(()), |node| node.close());
-            let before = std::mem::replace(&mut *life.lock().unwrap(), Life::Ended(closed.err()));
+            let before =
+                std::mem::replace(&mut *state.lock().unwrap(), NodeState::Exited(closed.err()));
             drop(before);
         });
     }

@@ -10,16 +10,17 @@ use kvcore::types::Layout;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::clients::with_timeout;
 use crate::machine::{self, Link};
-use crate::nodes::Seat;
+use crate::nodes::NodeSlot;
 
-/// How soon it must serve, with default timers.
+/// How soon a partition must serve, with default timers.
 pub const LIMIT: Duration = Duration::from_secs(5);
 
 /// Cuts random links between the nodes of a healthy cluster, and checks the rule after `limit`.
-pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
+pub fn check(seed: u64, slots: &[NodeSlot], limit: Duration) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(!seed);
-    let nodes: Vec<_> = seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))).collect();
+    let nodes: Vec<_> = slots.iter().filter_map(|slot| Some((slot.host(), slot.node()?))).collect();
     let client = nodes[0].1.client().map_err(|error| error.to_string())?;
     let status =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
@@ -50,20 +51,16 @@ pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
             if linked.count() * 2 > holders.nodes.len() {
                 let client = node.client().map_err(|error| error.to_string())?;
                 // A failed condition goes through the log and changes nothing.
-                let options = CallOptions {
-                    timeout: Some(timeout),
-                    if_revision: Some(u64::MAX),
-                    ..CallOptions::default()
-                };
+                let options = CallOptions { if_revision: Some(u64::MAX), ..with_timeout(timeout) };
                 calls.push((host, partition, client.delete(key_of(partition), options), client));
             }
         }
     }
     for (host, partition, call, _client) in calls {
-        let answer = call.wait();
-        if !answer.as_ref().is_err_and(|error| error.kind() == Kind::Conflict) {
+        let result = call.wait();
+        if !result.as_ref().is_err_and(|error| error.kind() == Kind::Conflict) {
             return Err(format!(
-                "partition {partition} does not serve through host {host} with {cut:?} cut: {answer:?}"
+                "partition {partition} does not serve through host {host} with {cut:?} cut: {result:?}"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! What a seed may change about partitions, and a workload that checks that batches and multi-key reads stay atomic
+//! The scaling settings of a seed, and a workload that checks that batches and multi-key reads stay atomic
 //! through splits.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster::is_expected;
 use kvcore::api::{Bytes, CallOptions, Change, Client, Rescale};
 
-use crate::clients::{connect, number, rest};
+use crate::clients::{connect, number, sleep_if_idle};
 use crate::nodes::{PLAIN_PARTITION, partition};
 use crate::scenario::HOSTS;
 
@@ -21,9 +21,9 @@ const PAUSE: Duration = Duration::from_millis(70);
 pub struct Scaling {
     /// Whether partitions also split by themselves as nodes join.
     pub automatic: bool,
-    /// Whether the replication factor may go below 3. Then no disk loses anything.
+    /// Whether the replication factor may go below 3. Then no disk loses data.
     pub few_replicas: bool,
-    /// Whether [`PLAIN_PARTITION`] stays whole and no declaration raises its revision counter, so that the checks that
+    /// Whether [`PLAIN_PARTITION`] never splits and no declaration raises its revision counter, so that the checks that
     /// need one exact counter still run.
     pub keeps_plain: bool,
 }
@@ -46,9 +46,9 @@ impl Scaling {
     }
 }
 
-/// One client sets or deletes all keys of a group in each batch, and another reads them together. They lie in one root.
+/// One client sets or deletes the same keys in each batch, and another reads them together. They start in one partition.
 pub struct Batches {
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     writer: JoinHandle<()>,
     reader: JoinHandle<Result<u64, String>>,
 }
@@ -58,21 +58,21 @@ impl Batches {
         let names = (0..).map(|nth| Bytes::from(format!("batch {nth}")));
         let root = seed as usize % PLAIN_PARTITION;
         let keys: Vec<Bytes> = names.filter(|key| partition(key) == root).take(KEYS).collect();
-        let (over, endpoints) = (Arc::new(AtomicBool::new(false)), endpoints.join(","));
-        let shared = (over.clone(), keys, endpoints);
+        let (stopped, endpoints) = (Arc::new(AtomicBool::new(false)), endpoints.join(","));
+        let shared = (stopped.clone(), keys, endpoints);
         let (stop, keys, endpoints) = shared.clone();
         let writer = thread::spawn(move || write(&connect(&endpoints), &keys, &stop));
         let (stop, keys, endpoints) = shared;
         let reader = thread::spawn(move || read(&connect(&endpoints), &keys, &stop));
-        Batches { over, writer, reader }
+        Batches { stopped, writer, reader }
     }
 
     pub fn stop(&self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
     }
 
     /// The number of reads that were checked.
-    pub fn end(self) -> Result<u64, String> {
+    pub fn join(self) -> Result<u64, String> {
         self.stop();
         self.writer.join().unwrap();
         self.reader.join().unwrap()
@@ -80,41 +80,41 @@ impl Batches {
 }
 
 /// Sleeps, and returns whether the workload continues.
-pub fn goes_on(over: &AtomicBool, pause: Duration) -> bool {
+pub fn pause_and_continue(stopped: &AtomicBool, pause: Duration) -> bool {
     thread::sleep(pause);
-    rest();
-    !over.load(Ordering::Relaxed)
+    sleep_if_idle();
+    !stopped.load(Ordering::Relaxed)
 }
 
-fn write(client: &Client, keys: &[Bytes], over: &AtomicBool) {
-    for turn in (1u64..).take_while(|_| goes_on(over, PAUSE)) {
-        let changes = keys.iter().cloned().map(|key| match turn % 3 {
+fn write(client: &Client, keys: &[Bytes], stopped: &AtomicBool) {
+    for round in (1u64..).take_while(|_| pause_and_continue(stopped, PAUSE)) {
+        let changes = keys.iter().cloned().map(|key| match round % 3 {
             0 => Change::Delete { key },
-            _ => Change::Put { key, value: turn.to_string().into() },
+            _ => Change::Put { key, value: round.to_string().into() },
         });
         for result in client.batch(changes.collect(), CallOptions::default()).wait().unwrap() {
-            assert!(result.as_ref().err().is_none_or(is_expected), "a batch was told: {result:?}");
+            assert!(result.as_ref().err().is_none_or(is_expected), "a batch failed: {result:?}");
         }
     }
 }
 
-fn read(client: &Client, keys: &[Bytes], over: &AtomicBool) -> Result<u64, String> {
+fn read(client: &Client, keys: &[Bytes], stopped: &AtomicBool) -> Result<u64, String> {
     let mut checked = 0;
-    // A little faster than the writer, so that the two meet in every phase.
-    while goes_on(over, PAUSE.mul_f32(0.9)) {
+    // A little faster than the writer, so that the two overlap in every phase.
+    while pause_and_continue(stopped, PAUSE.mul_f32(0.9)) {
         let found = client.get_many(keys.to_vec(), CallOptions::default()).wait().unwrap();
         match found.into_iter().collect::<Result<Vec<_>, _>>() {
             Ok(entries) => {
-                let turns = Vec::from_iter(
+                let rounds = Vec::from_iter(
                     entries.iter().map(|it| it.as_ref().map(|it| number(&it.value))),
                 );
-                if turns.iter().any(|turn| *turn != turns[0]) {
-                    return Err(format!("a read saw a part of a batch: {turns:?}"));
+                if rounds.iter().any(|round| *round != rounds[0]) {
+                    return Err(format!("a read saw a part of a batch: {rounds:?}"));
                 }
                 checked += 1;
             }
             Err(error) if is_expected(&error) => {}
-            Err(error) => return Err(format!("a read of many keys was told: {error}")),
+            Err(error) => return Err(format!("get_many failed: {error}")),
         }
     }
     Ok(checked)

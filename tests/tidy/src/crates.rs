@@ -2,50 +2,49 @@
 
 use crate::source::{File, Token};
 
-/// Crates with a home: their names in code, and where they may stand. Comparisons may name what we are
-/// compared with.
-const HOMES: &[(&[&str], &[&str])] = &[
+/// Restricted crates and the paths that may use them. Benchmarks use them for baselines.
+const RESTRICTED: &[(&[&str], &[&str])] = &[
     (&["openraft"], &["kvcore/src/raft/"]),
     (&["rocksdb", "librocksdb_sys"], &["kvcore/src/engine/rocks/", "tests/bench/"]),
-    // One test is a stranger, who knows the wire and nothing else; another one reads what the wire promises.
+    // The listed tests use raw gRPC clients or check the schema.
     (
         &["tonic", "tonic_prost", "prost", "prost_types", "http_body", "hyper", "hyper_util"],
         &[
             "kvcore/src/rpc/",
-            "kvcore/tests/it/plain.rs",
+            "kvcore/tests/it/grpc.rs",
             "kvcore/tests/it/access.rs",
             "kvcore/tests/it/access_table.rs",
-            "kvcore/tests/it/secure.rs",
+            "kvcore/tests/it/tls_cluster.rs",
             "kvcore/tests/it/coordination_service.rs",
             "kvcore/tests/it/protocol.rs",
             "kvcore/tests/it/key_groups.rs",
             "kvcore/tests/it/queues_service.rs",
-            "kvcore/tests/it/shares.rs",
-            "kvcore/tests/it/stock_clients.rs",
+            "kvcore/tests/it/caller_limits.rs",
+            "kvcore/tests/it/generated_clients.rs",
             "tests/bench/",
         ],
     ),
 ];
 
-/// What is built on the public interface alone.
+/// Paths that may use only the public API.
 const BINDINGS: &[&str] = &["bindings/", "python/", "examples/standalone/"];
 
-/// The home's crate is named only at home, tests included: what a test needs of it, the floor offers.
-pub fn in_their_floor(file: &File) -> Vec<(usize, String)> {
+/// A restricted crate is used only in its allowed paths. This also applies to tests.
+pub fn confined_to_layer(file: &File) -> Vec<(usize, String)> {
     let path = file.path();
     if path.ends_with("build.rs") {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for (names, homes) in HOMES {
-        if homes.iter().any(|home| path.starts_with(home)) {
+    for (names, allowed) in RESTRICTED {
+        if allowed.iter().any(|prefix| path.starts_with(prefix)) {
             continue;
         }
         for token in file.tokens_with_tests() {
             if names.contains(&token.text) {
                 found.push((
                     token.line,
-                    format!("`{}` may be named only inside {}", token.text, homes.join(", ")),
+                    format!("`{}` may be used only inside {}", token.text, allowed.join(", ")),
                 ));
             }
         }
@@ -53,7 +52,7 @@ pub fn in_their_floor(file: &File) -> Vec<(usize, String)> {
     found
 }
 
-/// Bindings name nothing of the core but `kvcore::api`.
+/// Bindings use only `kvcore::api` from the core.
 pub fn bindings_use_the_api(file: &File) -> Vec<(usize, String)> {
     if !BINDINGS.iter().any(|folder| file.path().starts_with(folder)) {
         return Vec::new();
@@ -66,7 +65,8 @@ pub fn bindings_use_the_api(file: &File) -> Vec<(usize, String)> {
         }
         for (name, line) in modules_after(tokens.get(at + 1..).unwrap_or_default(), token.line) {
             if name != "api" {
-                found.push((line, format!("`kvcore::{name}`: bindings reach only `kvcore::api`")));
+                found
+                    .push((line, format!("`kvcore::{name}`: bindings may use only `kvcore::api`")));
             }
         }
     }
@@ -111,39 +111,42 @@ pub(crate) fn modules_after<'a>(tokens: &[Token<'a>], line: usize) -> Vec<(&'a s
 mod tests {
     use super::*;
 
-    fn homes(path: &str, text: &str) -> usize {
-        in_their_floor(&File::new(path, text)).len()
+    fn violations(path: &str, text: &str) -> usize {
+        confined_to_layer(&File::new(path, text)).len()
     }
 
     #[test]
-    fn a_crate_stays_at_home() {
-        assert_eq!(homes("kvcore/src/partition/apply.rs", "use openraft::Raft;"), 1);
-        assert_eq!(homes("kvcore/src/engine/memory.rs", "fn f() -> rocksdb::DB {}"), 1);
+    fn restricted_crates_are_confined_to_their_layer() {
+        assert_eq!(violations("kvcore/src/partition/apply.rs", "use openraft::Raft;"), 1);
+        assert_eq!(violations("kvcore/src/engine/memory.rs", "fn f() -> rocksdb::DB {}"), 1);
         assert_eq!(
-            homes("kvcore/src/node/service/dispatch.rs", "use {tonic::Status, prost::Message};"),
+            violations(
+                "kvcore/src/node/service/dispatch.rs",
+                "use {tonic::Status, prost::Message};"
+            ),
             2
         );
-        assert_eq!(homes("examples/standalone/src/main.rs", "use tonic::Status;"), 1);
-        assert_eq!(homes("kvcore/src/engine/rocks/mod.rs", "use rocksdb::DB;"), 0);
-        assert_eq!(homes("kvcore/src/raft/group/mod.rs", "use openraft::Raft;"), 0);
+        assert_eq!(violations("examples/standalone/src/main.rs", "use tonic::Status;"), 1);
+        assert_eq!(violations("kvcore/src/engine/rocks/mod.rs", "use rocksdb::DB;"), 0);
+        assert_eq!(violations("kvcore/src/raft/group/mod.rs", "use openraft::Raft;"), 0);
         assert_eq!(
-            homes("kvcore/src/wal/a.rs", "#[cfg(test)] mod tests { use tonic::Status; }"),
+            violations("kvcore/src/wal/a.rs", "#[cfg(test)] mod tests { use tonic::Status; }"),
             1
         );
-        assert_eq!(homes("kvcore/build.rs", "tonic::x"), 0);
+        assert_eq!(violations("kvcore/build.rs", "tonic::x"), 0);
     }
 
     #[test]
-    fn a_mention_is_not_a_use() {
+    fn comments_strings_and_similar_names_are_ignored() {
         assert_eq!(
-            homes("kvcore/src/wal/mod.rs", "//! openraft wants this.\nlet x = \"rocksdb\";"),
+            violations("kvcore/src/wal/mod.rs", "//! openraft wants this.\nlet x = \"rocksdb\";"),
             0
         );
-        assert_eq!(homes("kvcore/src/wal/mod.rs", "let rocksdb_like = 1;"), 0);
+        assert_eq!(violations("kvcore/src/wal/mod.rs", "let rocksdb_like = 1;"), 0);
     }
 
     #[test]
-    fn bindings_stay_at_the_door() {
+    fn bindings_may_use_only_the_api() {
         let count = |text| bindings_use_the_api(&File::new("python/src/lib.rs", text)).len();
         assert_eq!(count("use kvcore::api::{Node, Client};"), 0);
         assert_eq!(count("use kvcore::{api::Node, types::Error, node::x::{y, z}};"), 2);

@@ -1,4 +1,4 @@
-//! Import order: a module may name only lower layers, so there is no cycle between folders. Tests are exempt.
+//! Import order: a module may import only lower layers, so there is no cycle between folders. Tests are exempt.
 
 use crate::crates::modules_after;
 use crate::source::{File, Token};
@@ -16,7 +16,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
             "raft client",
             "partition metadata",
             "node",
-            "api",
+            "api renamed",
         ],
     ),
     (CORE, Some("rpc"), &["convert", "operation", "link security", "grpc", "pool", "fuzzing"]),
@@ -45,7 +45,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
 ];
 const CORE: &str = "kvcore/src/";
 
-/// No import goes up or sideways.
+/// Reports imports from a higher or the same layer.
 pub fn import_only_below(file: &File) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     if !file.is_rust() || file.is_test() || file.stem() == "lib" {
@@ -76,7 +76,7 @@ pub fn import_only_below(file: &File) -> Vec<(usize, String)> {
     found
 }
 
-/// If a path starts at this token and leads to `parent`, by name or by `depth` times `super`: the rest of the path.
+/// Returns the rest of a path that starts at this token and reaches `parent`, by name or through `depth` `super`s.
 fn path_from<'t, 's>(
     parent: Option<&str>,
     tokens: &'t [Token<'s>],
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn up_and_sideways_are_seen_in_every_form() {
+    fn upward_and_sibling_imports_are_reported() {
         assert_eq!(lines("kvcore/src/types/a.rs", "use crate::wal::Wal;"), [1]);
         assert_eq!(lines("kvcore/src/wal/a.rs", "\nuse crate::engine;"), [2]);
         assert_eq!(
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn down_and_home_are_fine() {
+    fn downward_and_same_module_imports_are_allowed() {
         assert_eq!(lines("kvcore/src/api/a.rs", "use crate::{types, node::Host, raft};"), []);
         assert_eq!(
             lines(
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_free() {
+    fn tests_are_exempt() {
         assert_eq!(lines("kvcore/src/wal/a_test.rs", "use crate::node::Node;"), []);
         assert_eq!(
             lines("kvcore/src/wal/a.rs", "#[cfg(test)]\nmod tests { use crate::node::Node; }"),

@@ -1,34 +1,34 @@
 //! Repository rules that the compiler does not check.
 //!
 //! Each [`Rule`] maps one file to its violations: [`crates`] (where a dependency may be used), [`layers`] (import order),
-//! [`fences`] (unsafe code, clocks, runtimes) and [`shape`] (names, sizes, headers). [`source`] is the lexer under them.
+//! [`safety`] (unsafe code, clocks, runtimes) and [`style`] (names, sizes, headers). [`source`] is their lexer.
 //! `tests/tree.rs` applies them to the repository. There are no per-file exceptions: change the rule instead.
 
 pub mod crates;
-pub mod fences;
 pub mod layers;
-pub mod shape;
+pub mod safety;
 pub mod source;
+pub mod style;
 
 use source::File;
 
-/// One breach of a rule.
+/// A rule violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The file, relative to the root of the repository.
     pub path: String,
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// What is wrong, and what to do about it.
+    /// The problem and its fix.
     pub message: String,
 }
 
-/// A law: its name, and the function that finds what breaks it in one file.
+/// A named check on one file.
 #[derive(Clone, Copy)]
 pub struct Rule {
     /// A short name, as printed before each violation.
     pub name: &'static str,
-    /// What is wrong in a file: lines (from 1) and messages.
+    /// Returns the violations as 1-based line numbers and messages.
     pub check: fn(&File) -> Vec<(usize, String)>,
 }
 
@@ -48,16 +48,16 @@ impl Rule {
 
 /// All rules, in the order in which they are applied.
 pub const RULES: &[Rule] = &[
-    Rule { name: "crate-in-its-layer", check: crates::in_their_floor },
+    Rule { name: "crate-in-its-layer", check: crates::confined_to_layer },
     Rule { name: "bindings-use-the-api", check: crates::bindings_use_the_api },
     Rule { name: "layers", check: layers::import_only_below },
-    Rule { name: "pure", check: fences::no_runtime_and_no_clock },
-    Rule { name: "unsafe-is-fenced", check: fences::unsafe_only_in_fences },
-    Rule { name: "file-name", check: shape::telling_name },
-    Rule { name: "file-size", check: shape::bounded_size },
-    Rule { name: "folder-doc", check: shape::folder_tells_its_story },
-    Rule { name: "file-doc", check: shape::begins_with_docs },
-    Rule { name: "no-workplace", check: shape::no_trace_of_the_workplace },
+    Rule { name: "pure", check: safety::no_runtime_and_no_clock },
+    Rule { name: "unsafe-allowlist", check: safety::unsafe_only_in_allowlist },
+    Rule { name: "file-name", check: style::descriptive_name },
+    Rule { name: "file-size", check: style::bounded_size },
+    Rule { name: "folder-doc", check: style::has_module_overview },
+    Rule { name: "file-doc", check: style::begins_with_docs },
+    Rule { name: "no-private-references", check: style::no_private_references },
 ];
 
 /// Every violation of every rule in a file.
@@ -70,14 +70,14 @@ pub fn check(path: &str, text: &str) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    /// Applies one rule by name, as lines.
+    /// The lines that violate the named rule.
     fn lines(rule: &str, path: &str, text: &str) -> Vec<usize> {
         let rule = RULES.iter().find(|candidate| candidate.name == rule).unwrap();
         rule.violations(&File::new(path, text)).iter().map(|found| found.line).collect()
     }
 
     #[test]
-    fn a_violation_names_its_rule_file_and_line() {
+    fn a_violation_reports_its_rule_file_and_line() {
         let found =
             check("kvcore/src/wal/mod.rs", "//! a\n//! b\n//! c\n//! d\n//! e\nuse rocksdb::DB;\n");
         assert_eq!(found.len(), 1, "{found:?}");
@@ -86,7 +86,6 @@ mod tests {
         assert!(violation.message.starts_with("crate-in-its-layer: `rocksdb`"), "{violation:?}");
     }
 
-    /// One bad and one good example for each rule: no rule is there that cannot fail.
     #[test]
     fn each_rule_catches_its_bad_example_and_passes_its_good_one() {
         let long = "x\n".repeat(501);
@@ -121,7 +120,7 @@ mod tests {
                 "let now = Instant::now();",
             ),
             (
-                "unsafe-is-fenced",
+                "unsafe-allowlist",
                 "kvcore/src/wal/a.rs",
                 "unsafe { go() }",
                 "kvcore/src/api/process/fork.rs",
@@ -144,7 +143,7 @@ mod tests {
                 "//! What this is.\n",
             ),
             (
-                "no-workplace",
+                "no-private-references",
                 "README.md",
                 "see FINDINGS for why",
                 "README.md",
@@ -160,7 +159,7 @@ mod tests {
             assert_eq!(
                 lines(rule, good_path, good),
                 Vec::<usize>::new(),
-                "{rule} blames its good example"
+                "{rule} rejects its good example"
             );
         }
         let tried: Vec<&str> = examples.iter().map(|example| example.0).collect();

@@ -1,7 +1,6 @@
-//! One file, as the rules see it: which parts are code, which are tests.
+//! A minimal Rust lexer that separates code from comments, literals and tests.
 //!
-//! Not a parser: it knows just enough of Rust's lexical structure (comments, strings, raw strings,
-//! character literals, lifetimes) to blank out what is not code while every line keeps its number.
+//! It replaces comments and literals with spaces, which preserves line numbers.
 
 /// A file with the views that rules need. Paths use `/` and are relative to the repository.
 #[derive(Debug)]
@@ -14,14 +13,14 @@ pub struct File {
 }
 
 impl File {
-    /// Takes a file; for Rust it finds out which parts are code outside tests.
+    /// Creates a file. For Rust, also extracts the non-test code.
     pub fn new(path: &str, text: &str) -> File {
         let all_code = if path.ends_with(".rs") { only_code(text) } else { String::new() };
         let (code, test_lines) = without_tests(&all_code);
         File { path: path.to_owned(), text: text.to_owned(), all_code, code, test_lines }
     }
 
-    /// Where the file is, from the root of the repository.
+    /// The path relative to the repository root.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -31,18 +30,17 @@ impl File {
         &self.text
     }
 
-    /// How many lines belong to items under `#[cfg(test)]`.
+    /// The number of lines under `#[cfg(test)]`.
     pub fn test_lines(&self) -> usize {
         self.test_lines
     }
 
-    /// Whether it is Rust.
+    /// Whether this is a Rust file.
     pub fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
     }
 
-    /// Whether the whole file is tests, by its name or its folder. A `src` folder below `tests` is
-    /// the source of a test program, which is code like any other.
+    /// Whether this is a test file, by name or folder. A `src` folder below `tests` counts as regular code.
     pub fn is_test(&self) -> bool {
         let stem = self.stem();
         stem.ends_with("_test")
@@ -67,12 +65,12 @@ impl File {
         above.split('/').filter(|folder| !folder.is_empty())
     }
 
-    /// The Rust code outside tests, as tokens. None for other files.
+    /// The Rust code outside tests, as tokens. Empty for other files.
     pub fn tokens(&self) -> Vec<Token<'_>> {
         tokens(&self.code)
     }
 
-    /// The Rust code with its tests, as tokens. None for other files.
+    /// The Rust code with its tests, as tokens. Empty for other files.
     pub fn tokens_with_tests(&self) -> Vec<Token<'_>> {
         tokens(&self.all_code)
     }
@@ -81,9 +79,9 @@ impl File {
 /// A word (identifier, keyword, number) or one character of punctuation (`::` counts as one).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token<'a> {
-    /// As written.
+    /// The source text.
     pub text: &'a str,
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: usize,
 }
 
@@ -111,7 +109,7 @@ pub fn tokens(code: &str) -> Vec<Token<'_>> {
     found
 }
 
-/// The text with comments and the insides of literals replaced by spaces.
+/// Replaces comments and literals with spaces.
 fn only_code(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -132,16 +130,16 @@ fn only_code(text: &str) -> String {
     out
 }
 
-/// How many bytes a literal with a prefix (`r"`, `br#"`, `b"`, `c"`, `b'`) takes here, or 0.
+/// The byte length of a leading prefixed literal (`r"`, `br#"`, `b"`, `c"`, `b'`), or 0.
 fn prefixed_literal(text: &str) -> usize {
     for prefix in ["br", "cr", "r"] {
         let Some(after) = text.strip_prefix(prefix) else { continue };
         let hashes = after.len() - after.trim_start_matches('#').len();
-        let fence = format!("\"{}", "#".repeat(hashes));
+        let terminator = format!("\"{}", "#".repeat(hashes));
         let Some(body) = after.get(hashes..).and_then(|opened| opened.strip_prefix('"')) else {
             continue;
         };
-        let inside = body.find(&fence).map_or(body.len(), |end| end + fence.len());
+        let inside = body.find(&terminator).map_or(body.len(), |end| end + terminator.len());
         return text.len() - body.len() + inside;
     }
     for prefix in ["b", "c"] {
@@ -155,7 +153,7 @@ fn prefixed_literal(text: &str) -> usize {
     0
 }
 
-/// How many bytes a comment, a string or a character takes here, or 0.
+/// The byte length of a leading comment, string or character literal, or 0.
 fn plain_literal_or_comment(text: &str) -> usize {
     if text.starts_with("//") {
         text.find('\n').unwrap_or(text.len())
@@ -175,7 +173,7 @@ fn plain_literal_or_comment(text: &str) -> usize {
     }
 }
 
-/// Bytes up to and with the closing quote, minding backslashes.
+/// The byte length up to and including the closing quote, skipping escapes.
 fn until_quote(body: &str, quote: char) -> usize {
     let mut escaped = false;
     for (at, c) in body.char_indices() {
@@ -190,7 +188,7 @@ fn until_quote(body: &str, quote: char) -> usize {
     body.len()
 }
 
-/// Bytes of a block comment, which may nest.
+/// The byte length of a block comment, which may nest.
 fn block_comment(text: &str) -> usize {
     let mut depth = 0_usize;
     let mut rest = text;
@@ -210,13 +208,13 @@ fn block_comment(text: &str) -> usize {
     text.len() - rest.len()
 }
 
-/// The code with every item under `#[cfg(test)]` replaced by spaces, and how many lines those had.
+/// Replaces `#[cfg(test)]` items with spaces. Also returns their line count.
 fn without_tests(code: &str) -> (String, usize) {
     let mut out = String::with_capacity(code.len());
     let mut lines = 0;
     let mut rest = code;
     while let Some(start) =
-        ["#[cfg(test)]", "#[cfg(all(test"].iter().filter_map(|mark| rest.find(mark)).min()
+        ["#[cfg(test)]", "#[cfg(all(test"].iter().filter_map(|attribute| rest.find(attribute)).min()
     {
         let (before, item) = rest.split_at(start);
         let (taken, after) = item.split_at(item_length(item));
@@ -229,20 +227,20 @@ fn without_tests(code: &str) -> (String, usize) {
     (out, lines)
 }
 
-/// Bytes of an item with its attributes: up to a `;` or the end of a `{}` block, at depth 0.
+/// The byte length of an item with its attributes: up to a `;` or the end of a `{}` block, at depth 0.
 fn item_length(item: &str) -> usize {
-    let mut round = 0_i32;
+    let mut brackets = 0_i32;
     let mut braces = 0_i32;
     for (at, c) in item.char_indices() {
         match c {
-            '(' | '[' => round += 1,
-            ')' | ']' => round -= 1,
+            '(' | '[' => brackets += 1,
+            ')' | ']' => brackets -= 1,
             '{' => braces += 1,
             '}' => braces -= 1,
             _ => {}
         }
-        let ends =
-            (c == ';' && round == 0 && braces == 0) || (c == '}' && round == 0 && braces <= 0);
+        let ends = (c == ';' && brackets == 0 && braces == 0)
+            || (c == '}' && brackets == 0 && braces <= 0);
         if ends {
             return at + 1;
         }
@@ -279,14 +277,14 @@ mod tests {
     }
 
     #[test]
-    fn test_items_are_not_code_but_what_follows_them_is() {
+    fn only_test_items_are_stripped() {
         let text = "a;\n#[cfg(test)]\nmod tests { fn f() { g(); } }\nb;\n#[cfg(test)]\n#[path = \"x\"]\nmod t;\nc;";
         assert_eq!(words(text), ["a", ";", "b", ";", "c", ";"]);
         assert_eq!(words("#[cfg(test)] fn f(x: [u8; 4]) { x } d"), ["d"]);
     }
 
     #[test]
-    fn tests_are_known_by_name_and_folder() {
+    fn test_files_are_detected_by_name_and_folder() {
         for path in [
             "kvcore/src/wal/writer_test.rs",
             "python/tests/a.py",

@@ -7,8 +7,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The files that are tracked or about to be: git's list, less what it ignores. Where there is no
-/// git (an unpacked archive), every file outside the folders that hold results.
+/// All files that git does not ignore. Without git (an unpacked archive), all files outside output directories.
 fn files() -> std::io::Result<Vec<String>> {
     let listed = Command::new("git")
         .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
@@ -20,7 +19,7 @@ fn files() -> std::io::Result<Vec<String>> {
         let text = String::from_utf8_lossy(&output.stdout);
         return Ok(text.split('\0').filter(|path| !path.is_empty()).map(str::to_owned).collect());
     }
-    let results = ["target", "dist", "data", ".venv", ".git", "__pycache__"];
+    let output_dirs = ["target", "dist", "data", ".venv", ".git", "__pycache__"];
     let mut found = Vec::new();
     let mut folders = vec![root()];
     while let Some(folder) = folders.pop() {
@@ -31,7 +30,7 @@ fn files() -> std::io::Result<Vec<String>> {
             if kind.is_file() {
                 let inside = path.strip_prefix(root()).unwrap_or(&path);
                 found.push(inside.to_string_lossy().into_owned());
-            } else if kind.is_dir() && !results.iter().any(|name| entry.file_name() == *name) {
+            } else if kind.is_dir() && !output_dirs.iter().any(|name| entry.file_name() == *name) {
                 folders.push(path);
             }
         }
@@ -44,7 +43,7 @@ fn the_tree_is_tidy() {
     let mut seen = 0;
     let mut violations = Vec::new();
     for path in files().unwrap() {
-        // A file that is not text, or was deleted a moment ago, breaks no rule.
+        // Skip binary and deleted files.
         let Ok(text) = std::fs::read_to_string(root().join(&path)) else { continue };
         seen += 1;
         for found in tidy::check(&path, &text) {

@@ -48,8 +48,8 @@ impl Admin {
         }))
     }
 
-    /// Writes a backup of the whole cluster at one instant, without leased keys and locks. The file gets its name only when
-    /// it is complete and synced.
+    /// Writes a point-in-time backup of the whole cluster, without leased keys and locks. The file gets its final name
+    /// only when it is complete and synced.
     pub fn backup(&self, file: impl AsRef<Path>) -> Backup {
         let file = file.as_ref().to_owned();
         Backup(self.0.forward(|client, options| client.backup(file, options)))

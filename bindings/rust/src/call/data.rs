@@ -93,7 +93,7 @@ fn all_read<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
     results?.into_iter().collect()
 }
 
-/// An error must not say that nothing was applied if another key may have been.
+/// An error must not imply that nothing was applied if another key may have been.
 fn all_written<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
     let applied = |it: &Result<T>| it.as_ref().err().is_none_or(|it| it.kind().maybe_applied());
     let partly = results.iter().flatten().any(applied);

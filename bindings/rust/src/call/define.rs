@@ -82,7 +82,7 @@ macro_rules! read_options {
         options! { $($place)*;
             /// Sets how current the result must be. Default: linearizable.
             consistency(level: kvcore::api::Consistency) => consistency = level;
-            /// Sets which replica answers. Default: the leader.
+            /// Sets which replica serves the read. Default: the leader.
             prefer(replica: kvcore::api::Prefer) => prefer = replica;
         }
     };

@@ -33,7 +33,7 @@ impl<T> Call<T> {
 }
 
 impl Pending<()> {
-    /// For a wait that has no effect of its own.
+    /// Wraps an operation that has already started. Only for waits without side effects.
     pub(crate) fn started(op: Op<()>) -> Self {
         let running = run(op);
         Pending(Lazy::new(|()| running))

@@ -139,7 +139,7 @@ async fn closing_releases_only_a_lock_that_was_not_taken() -> Result<()> {
 }
 
 /// Starts a transaction, and stops polling it once a conflict has made it reserve `key`.
-async fn reserving(db: &Db) -> impl Sized {
+async fn start_reserving_transaction(db: &Db) -> impl Sized {
     let attempts = Arc::new(AtomicU32::new(0));
     let seen = attempts.clone();
     let mut transaction = db.transact(async move |tx| {
@@ -168,15 +168,15 @@ async fn a_dropped_transaction_releases_its_reservation() {
             .unwrap()
             .to_owned()
     };
-    let (transaction, before) = (reserving(&db).await, requests().await);
+    let (transaction, before) = (start_reserving_transaction(&db).await, requests().await);
     drop(transaction);
     eventually(async || requests().await != before).await;
 }
 
 #[tokio::test]
-async fn cancelled_commits_do_not_block_each_other_for_ever() {
+async fn cancelled_commits_do_not_block_each_other_forever() {
     let db = in_memory().await;
-    let _first = reserving(&db).await;
+    let _first = start_reserving_transaction(&db).await;
     let commit = || timeout(Duration::from_millis(200), db.commit([Write::put("key", "0")]));
     eventually(async || matches!(commit().await, Ok(Ok(_)))).await;
 }

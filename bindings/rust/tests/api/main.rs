@@ -1,4 +1,4 @@
-//! What is particular to the Rust crate. The conformance scripts test the operations themselves.
+//! Tests of behaviour specific to the Rust crate. The conformance scripts test the operations themselves.
 #![allow(clippy::unwrap_used)]
 
 mod cancellation;
@@ -16,9 +16,9 @@ async fn in_memory() -> Db {
     distkv::builder().open().await.unwrap()
 }
 
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
-    while !holds().await {
+    while !condition().await {
         assert!(Instant::now() < deadline, "the condition did not hold in time");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

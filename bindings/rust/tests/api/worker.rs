@@ -66,7 +66,7 @@ async fn dropping_a_worker_uses_no_attempts() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_handler_goes_on_after_a_stop_and_its_own_acknowledgement() -> Result<()> {
+async fn a_handler_continues_after_a_stop_and_its_own_ack() -> Result<()> {
     let (db, stop) = (in_memory().await, Notify::new());
     db.queue("mail").put("a").await?;
     let work = db.work(["bills", "mail"], async |job| {
@@ -86,9 +86,9 @@ async fn closing_the_store_ends_a_spawned_worker() -> Result<()> {
     let db = in_memory().await;
     let (queue, client) = (db.queue("mail"), db.node().unwrap().client()?);
     queue.put("a").await?;
-    let own = db.clone();
+    let handler_db = db.clone();
     let work = client.queue("mail").work(async move |job| {
-        own.put("started", job.value()).await?;
+        handler_db.put("started", job.value()).await?;
         pending::<Result<()>>().await
     });
     let task = tokio::spawn(work.max_attempts(1));

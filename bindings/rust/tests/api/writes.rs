@@ -1,4 +1,4 @@
-//! A write that returns `Ok` has happened.
+//! A write returns `Ok` only if it was applied.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

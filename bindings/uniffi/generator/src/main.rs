@@ -1,7 +1,6 @@
-//! uniffi's own generator, at the very version of the library: the two must agree.
+//! uniffi's binding generator, pinned to the uniffi version that the library uses.
 //!
-//! It reads what to write out of a finished `libdistkv_uniffi.so` that has its symbols, and
-//! `uniffi.toml`. `make` calls it; nothing that it writes is kept in the repository.
+//! `make` runs it on an unstripped `libdistkv_uniffi.so` and `uniffi.toml`. Its output is not committed.
 
 fn main() {
     uniffi::uniffi_bindgen_main();

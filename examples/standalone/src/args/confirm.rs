@@ -1,6 +1,6 @@
-//! The question before a destructive command, and the `--yes` flag that skips it.
+//! The confirmation prompt of destructive commands, and the `--yes` flag that skips it.
 //!
-//! Without a terminal nothing is asked or refused, because scripts predate the question.
+//! Without a terminal the command proceeds unconfirmed, so that existing scripts keep working.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
@@ -13,12 +13,12 @@ use rustix::io::retry_on_intr;
 use super::environment;
 use crate::terminal;
 
-/// A job with a terminal that nobody watches must not wait forever.
+/// A job on an unattended terminal must not wait forever.
 const TIMEOUT: Timespec = Timespec { tv_sec: 300, tv_nsec: 0 };
 /// A terminal's longest line.
 const ANSWER_BYTES: u64 = 4096;
-/// The members whose addresses are shown.
-const ADDRESSES: usize = 5;
+/// The maximum number of member addresses shown.
+const MAX_ADDRESSES: usize = 5;
 
 #[derive(Args)]
 pub struct Confirm {
@@ -32,8 +32,8 @@ impl Confirm {
         self.yes || environment::get("yes").is_some_and(|value| value == "true" || value == "1")
     }
 
-    /// Whether a question would be asked.
-    pub fn asks(&self) -> bool {
+    /// Whether a prompt would be shown.
+    pub fn will_prompt(&self) -> bool {
         // A background job, or one under `timeout`, would be stopped by reading its terminal.
         let in_background = || {
             rustix::termios::tcgetpgrp(io::stdin())
@@ -42,7 +42,7 @@ impl Confirm {
         !self.is_given() && io::stdin().is_terminal() && *terminal::STDERR && !in_background()
     }
 
-    /// Asks on a terminal, and does nothing elsewhere. For what scripts do routinely.
+    /// Prompts on a terminal, and does nothing elsewhere. For operations that are routine in scripts.
     ///
     /// `effect` completes the sentence "This ...", and is called only if it is shown. `client` is connected to the
     /// cluster that the command uses, if there is one.
@@ -54,7 +54,7 @@ impl Confirm {
         client: Option<&Client>,
         effect: impl FnOnce() -> Result<String>,
     ) -> Result<()> {
-        if !self.asks() {
+        if !self.will_prompt() {
             return Ok(());
         }
         let effect = terminal::cell(&effect()?);
@@ -72,7 +72,7 @@ impl Confirm {
         client: Option<&Client>,
         effect: impl FnOnce() -> Result<String>,
     ) -> Result<()> {
-        if self.is_given() || self.asks() {
+        if self.is_given() || self.will_prompt() {
             return self.ask(client, effect);
         }
         let effect = terminal::cell(&effect()?);
@@ -92,8 +92,8 @@ fn cluster(client: &Client) -> String {
     let (status, members) = (client.status(), client.members());
     let text = match status.wait().and_then(|status| Ok((status, members.wait()?))) {
         Ok((status, members)) => {
-            let shown = members.iter().take(ADDRESSES).map(|member| member.address.as_str());
-            let more = match members.len().saturating_sub(ADDRESSES) {
+            let shown = members.iter().take(MAX_ADDRESSES).map(|member| member.address.as_str());
+            let more = match members.len().saturating_sub(MAX_ADDRESSES) {
                 0 => String::new(),
                 more => format!(" and {more} more"),
             };
@@ -137,8 +137,8 @@ mod tests {
         ] {
             let (input, mut keyboard) = io::pipe().unwrap();
             keyboard.write_all(typed.as_bytes()).unwrap();
-            let answer = read_answer(input, &Timespec { tv_sec: 0, tv_nsec: 1_000_000 });
-            assert_eq!(answer.err().map(|it| it.kind()), (!confirms).then_some(Kind::Cancelled));
+            let result = read_answer(input, &Timespec { tv_sec: 0, tv_nsec: 1_000_000 });
+            assert_eq!(result.err().map(|it| it.kind()), (!confirms).then_some(Kind::Cancelled));
         }
     }
 }

@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 use kvcore::api::{self, Prefer};
 
 #[derive(Args)]
-pub struct Freshness {
+pub struct ReadFlags {
     /// Consistency level of the read
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable, conflicts_with = "lease")]
     consistency: Consistency,
@@ -34,7 +34,7 @@ enum Preferred {
     Nearest,
 }
 
-impl Freshness {
+impl ReadFlags {
     pub fn consistency(&self) -> api::Consistency {
         match self.consistency {
             _ if self.lease => api::Consistency::Lease,
@@ -52,7 +52,7 @@ impl Freshness {
     }
 }
 
-/// As it is called on the command line.
+/// The level's name on the command line.
 pub fn name(consistency: api::Consistency) -> &'static str {
     match consistency {
         api::Consistency::Linearizable => "linearizable",
@@ -63,30 +63,24 @@ pub fn name(consistency: api::Consistency) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
+    use crate::args::parse_flags;
 
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        freshness: Freshness,
-    }
-
-    fn asked(line: &[&str]) -> Option<(&'static str, Prefer)> {
-        let line = Line::try_parse_from([&["get"], line].concat()).ok()?;
-        Some((name(line.freshness.consistency()), line.freshness.prefer()))
+    fn parse(line: &[&str]) -> Option<(&'static str, Prefer)> {
+        let flags: ReadFlags = parse_flags(line).ok()?;
+        Some((name(flags.consistency()), flags.prefer()))
     }
 
     #[test]
-    fn what_is_asked_for_has_one_name_or_two() {
-        assert_eq!(asked(&[]), Some(("linearizable", Prefer::Leader)));
-        assert_eq!(asked(&["--lease"]), asked(&["--consistency=lease"]));
+    fn parses_levels_and_the_lease_shorthand() {
+        assert_eq!(parse(&[]), Some(("linearizable", Prefer::Leader)));
+        assert_eq!(parse(&["--lease"]), parse(&["--consistency=lease"]));
         for name in ["linearizable", "lease", "stale"] {
             let line = ["--consistency", name, "--prefer", "nearest"];
-            assert_eq!(asked(&line), Some((name, Prefer::Nearest)));
-            assert_eq!(asked(&["--lease", "--consistency", name]), None);
+            assert_eq!(parse(&line), Some((name, Prefer::Nearest)));
+            assert_eq!(parse(&["--lease", "--consistency", name]), None);
         }
-        assert_eq!(asked(&["--consistency=eventual"]), None);
+        assert_eq!(parse(&["--consistency=eventual"]), None);
     }
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use kvcore::api::{Error, Kind, Result, Settings};
 
 use super::{environment, path};
+use crate::errors::bad_file;
 
 /// Far more than a token's length, so that the core refuses a file that was cut off here.
 const TOKEN_FILE_BYTES: u64 = 4096;
@@ -94,8 +95,6 @@ fn read_token(path: &Path) -> Result<String> {
             let message = "cannot read the token file, whose name looks like a token; use --token";
             Err(Error::new(Kind::InvalidArgument, message).because(cause))
         }
-        Err(cause) => Err(Error::new(Kind::InvalidArgument, "cannot read the token file")
-            .with("file", path.display())
-            .because(cause)),
+        Err(cause) => Err(bad_file(path, "cannot read the token file").because(cause)),
     }
 }

@@ -34,24 +34,24 @@ pub struct Target {
 }
 
 impl Target {
-    /// A client, and what is left of the time for the call.
+    /// Returns a client, and call options with the remaining timeout.
     ///
     /// # Errors
     /// Those of [`Settings::connect`]; `InvalidArgument` for a log filter that does not parse.
     pub fn connect(&self) -> Result<(Client, CallOptions)> {
-        logging::begin("off,distkv::usage=warn")?;
+        logging::init("off,distkv::usage=warn")?;
         let timeout = Duration::from(self.timeout);
-        let until = Instant::now() + timeout;
+        let deadline = Instant::now() + timeout;
         let mut settings = Settings::new(SettingScope::Client);
         settings.set("timeout", timeout)?;
         self.credentials.apply(&mut settings)?;
         // clap takes an empty variable for a value.
         let unset = self.endpoints.is_empty()
             && std::env::var_os(ENDPOINTS_VARIABLE).is_some_and(|value| value.is_empty());
-        // Commands that wait connect again and again.
+        // Polling commands connect repeatedly.
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
-            environment::warn_of_misspelt();
+            environment::warn_of_misspelled();
             if unset {
                 tracing::warn!(target: "distkv::usage", "{ENDPOINTS_VARIABLE} is empty, so this connects to {DEFAULT_ENDPOINTS}");
             }
@@ -65,40 +65,43 @@ impl Target {
             ));
         }
         let client = settings.connect(endpoints).wait()?;
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        Ok((client, CallOptions { timeout: Some(left), ..CallOptions::default() }))
+        let remaining =
+            deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+        Ok((client, CallOptions { timeout: Some(remaining), ..CallOptions::default() }))
     }
 }
 
-/// How long a command that waits, watches or goes through many keys goes on asking while nobody answers.
-const SILENCE: Duration = Duration::from_secs(60);
+/// How long a long-running command retries without a successful call.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often such a command asks.
-pub const PERIOD: Duration = Duration::from_millis(500);
+/// The interval between polls or retries.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a command hears that asks the same again and again. While nodes come, go and die one call or
-/// another fails, which says nothing about what the command waits for, or has before it.
-pub struct Hearing {
-    last: Instant,
+/// Tolerates transient errors, which are expected while nodes join, leave or fail, for a limited time.
+pub struct RetryWindow {
+    last_success: Instant,
 }
 
-impl Hearing {
-    /// Begins now.
-    pub fn begin() -> Hearing {
-        Hearing { last: Instant::now() }
+impl RetryWindow {
+    pub fn start() -> RetryWindow {
+        RetryWindow { last_success: Instant::now() }
     }
 
-    /// The answer; None for a failure after which it is worth asking again.
+    /// Returns the call's value, or `None` if it should be retried.
     ///
     /// # Errors
-    /// A failure of another kind, or one when nobody has answered for a minute.
-    pub fn of<T>(&mut self, answer: Result<T>) -> Result<Option<T>> {
-        match answer {
-            Ok(answer) => {
-                self.last = Instant::now();
-                Ok(Some(answer))
+    /// A non-retryable error, or any error after a minute without success.
+    pub fn check<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(result) => {
+                self.last_success = Instant::now();
+                Ok(Some(result))
             }
-            Err(error) if error.kind().retryable() && self.last.elapsed() < SILENCE => Ok(None),
+            Err(error)
+                if error.kind().retryable() && self.last_success.elapsed() < RETRY_TIMEOUT =>
+            {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
@@ -107,14 +110,14 @@ impl Hearing {
 /// Repeats a call after transient errors.
 ///
 /// # Errors
-/// As [`Hearing::of`], counted from the start of this function.
+/// As [`RetryWindow::check`], counted from the start of this function.
 pub fn retry<T>(mut call: impl FnMut() -> Result<T>) -> Result<T> {
-    let mut hearing = Hearing::begin();
+    let mut retries = RetryWindow::start();
     loop {
-        if let Some(answer) = hearing.of(call())? {
-            return Ok(answer);
+        if let Some(result) = retries.check(call())? {
+            return Ok(result);
         }
-        std::thread::sleep(PERIOD);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -125,15 +128,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_may_pass_is_not_heard() {
-        let mut hearing = Hearing::begin();
-        assert_eq!(hearing.of(Ok(7)).unwrap(), Some(7));
-        let nobody = || Err::<u32, _>(Error::new(Kind::Unavailable, "nobody answers"));
-        assert_eq!(hearing.of(nobody()).unwrap(), None);
+    fn only_transient_errors_are_retried_until_the_timeout() {
+        let mut retries = RetryWindow::start();
+        assert_eq!(retries.check(Ok(7)).unwrap(), Some(7));
+        let unavailable = || Err::<u32, _>(Error::new(Kind::Unavailable, "no response"));
+        assert_eq!(retries.check(unavailable()).unwrap(), None);
         let unknown = Err::<u32, _>(Error::new(Kind::NotFound, "no such node"));
-        assert_eq!(hearing.of(unknown).unwrap_err().kind(), Kind::NotFound);
-        hearing.last =
-            Instant::now().checked_sub(SILENCE).expect("a machine that is up for a minute");
-        assert_eq!(hearing.of(nobody()).unwrap_err().kind(), Kind::Unavailable);
+        assert_eq!(retries.check(unknown).unwrap_err().kind(), Kind::NotFound);
+        retries.last_success =
+            Instant::now().checked_sub(RETRY_TIMEOUT).expect("a machine that is up for a minute");
+        assert_eq!(retries.check(unavailable()).unwrap_err().kind(), Kind::Unavailable);
     }
 }

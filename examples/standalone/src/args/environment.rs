@@ -23,7 +23,7 @@ pub fn get(setting: &str) -> Option<OsString> {
 }
 
 /// Warns of the variables that resemble one of ours. Scripts may use other `DISTKV_` names for their own purposes.
-pub fn warn_of_misspelt() {
+pub fn warn_of_misspelled() {
     warn(false);
 }
 

@@ -13,3 +13,10 @@ pub mod rescale;
 pub mod rows;
 pub mod seconds;
 pub mod ttl;
+
+/// Parses the arguments of one command.
+#[cfg(test)]
+pub fn parse_flags<T: clap::Args>(line: &[&str]) -> Result<T, clap::Error> {
+    let command = T::augment_args(clap::Command::new("test").no_binary_name(true));
+    T::from_arg_matches(&command.try_get_matches_from(line)?)
+}

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use kvcore::api::{Client, Error, Kind, MemberStatus, NodeId, Result};
 
-/// A node by its id, in hexadecimal as it is shown everywhere, or by the address of a member.
+/// A node's hexadecimal id or its address.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeName {
     Id(NodeId),
@@ -19,8 +19,8 @@ impl FromStr for NodeName {
         if text.contains(':') {
             return Ok(NodeName::Address(text.to_owned()));
         }
-        let neither = |_| format!("`{text}` is neither a node id nor HOST:PORT");
-        text.parse().map(NodeName::Id).map_err(neither)
+        let invalid = |_| format!("`{text}` is neither a node id nor HOST:PORT");
+        text.parse().map(NodeName::Id).map_err(invalid)
     }
 }
 
@@ -37,9 +37,8 @@ impl NodeName {
     /// The id of the node.
     ///
     /// # Errors
-    /// Those of [`Client::members`]; `NotFound` if no member has the address, `InvalidArgument` if
-    /// several have.
-    pub fn of(&self, client: &Client) -> Result<NodeId> {
+    /// Those of [`Client::members`]; `NotFound` if no member has the address, `InvalidArgument` if several do.
+    pub fn resolve(&self, client: &Client) -> Result<NodeId> {
         match self {
             NodeName::Id(id) => Ok(*id),
             NodeName::Address(address) => find(address, &client.members().wait()?),
@@ -47,7 +46,7 @@ impl NodeName {
     }
 }
 
-/// Describes a node for a confirmation, as far as the cluster answers.
+/// Describes a node for a confirmation prompt; only by its id if the lookup fails.
 pub fn describe(node: NodeId, client: &Client) -> String {
     let members = client.members().wait().unwrap_or_default();
     match members.iter().find(|member| member.id == node.to_string()) {
@@ -59,8 +58,8 @@ pub fn describe(node: NodeId, client: &Client) -> String {
 }
 
 fn find(address: &str, members: &[MemberStatus]) -> Result<NodeId> {
-    let mut there = members.iter().filter(|member| member.address == address);
-    match (there.next(), there.next()) {
+    let mut matching = members.iter().filter(|member| member.address == address);
+    match (matching.next(), matching.next()) {
         (Some(member), None) => member.id.parse(),
         (None, _) => Err(Error::new(
             Kind::NotFound,
@@ -80,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_a_colon_is_an_address_and_the_rest_is_hexadecimal() {
+    fn parses_addresses_and_hexadecimal_ids() {
         let id = "00abcdef01234567".parse();
         assert_eq!(id, Ok(NodeName::Id(NodeId(0x00ab_cdef_0123_4567))));
         for address in ["node-1:7400", "[::1]:7400"] {
@@ -92,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_must_be_that_of_one_member() {
+    fn an_address_must_match_exactly_one_member() {
         let member = |id: &str, address: &str| MemberStatus {
             id: id.into(),
             address: address.into(),

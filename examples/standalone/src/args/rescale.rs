@@ -10,11 +10,11 @@ pub struct RescaleFlags {
     /// Replicas of each partition, 1 to 9
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     replication_factor: Option<u8>,
-    /// Whether partitions split by themselves, with their size and the number of nodes; initially on, unless the cluster
+    /// Whether partitions split automatically, based on their size and the number of nodes; initially on, unless the cluster
     /// was created with a partition count or by an older version
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     auto_split: Option<bool>,
-    /// The size above which a partition splits by itself, 1MiB to 1TiB; initially 1GiB
+    /// The size above which a partition splits automatically, 1MiB to 1TiB; initially 1GiB
     #[arg(long, value_name = "BYTES")]
     split_size: Option<ByteSize>,
 }

@@ -5,7 +5,7 @@ use clap::Args;
 /// The number of rows.
 #[derive(Args)]
 pub struct Rows {
-    /// The most rows to show, up to 1000
+    /// Maximum number of rows, up to 1000
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: u32,
 }

@@ -5,64 +5,64 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use kvcore::api::{Error, Kind, Result};
+use kvcore::api::Result;
 
-/// What becomes a file: until it is whole it is beside it, as `FILE.part`, and what was there before stays.
-pub struct Part {
+use crate::errors::bad_file;
+
+/// A file that is written as `FILE.part`. An existing `FILE` is untouched until `finish`.
+pub struct AtomicFile {
     file: File,
-    at: PathBuf,
+    temp_path: PathBuf,
     path: PathBuf,
-    /// Whether what there is of it stays if it does not become whole.
-    lasting: bool,
-    whole: bool,
+    /// Whether an unfinished file is kept on drop.
+    resumable: bool,
+    finished: bool,
 }
 
-impl Part {
-    /// Begins one.
+impl AtomicFile {
+    /// Creates an empty temporary file.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the file, if it is something else than a file or cannot be made.
-    pub fn begin(path: &Path) -> Result<Part> {
-        Part::open(path, 0, false)
+    /// `InvalidArgument` naming the file, if it is not a regular file or cannot be created.
+    pub fn create(path: &Path) -> Result<AtomicFile> {
+        AtomicFile::open(path, 0, false)
     }
 
-    /// Goes on with one behind its first `kept` bytes, or begins it with 0. What there is of it stays if it does
-    /// not become whole either.
+    /// Opens or creates the temporary file, truncated to `kept` bytes. It is kept on drop, unless it is empty.
     ///
     /// # Errors
-    /// As [`begin`](Part::begin).
-    pub fn resume(path: &Path, kept: u64) -> Result<Part> {
-        Part::open(path, kept, true)
+    /// As [`AtomicFile::create`].
+    pub fn resume(path: &Path, kept: u64) -> Result<AtomicFile> {
+        AtomicFile::open(path, kept, true)
     }
 
-    fn open(path: &Path, kept: u64, lasting: bool) -> Result<Part> {
+    fn open(path: &Path, kept: u64, resumable: bool) -> Result<AtomicFile> {
         // A device or a pipe would be replaced by a file.
-        if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-            let error =
-                Error::new(Kind::InvalidArgument, "the path exists and is not a regular file");
-            return Err(error.with("file", path.display()));
+        if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(bad_file(path, "the path exists and is not a regular file"));
         }
-        let at = Part::of(path);
+        let temp_path = AtomicFile::temp_path_for(path);
         let opened = || {
-            let mut file =
-                File::options().write(true).create(true).truncate(false).mode(0o600).open(&at)?;
+            let mut file = File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(0o600)
+                .open(&temp_path)?;
             file.set_len(kept)?;
             file.seek(SeekFrom::End(0)).map(|_| file)
         };
-        let file = opened().map_err(|error| {
-            Error::new(Kind::InvalidArgument, "cannot create the file")
-                .with("file", at.display())
-                .because(error)
-        })?;
-        Ok(Part { file, at, path: path.into(), lasting, whole: false })
+        let file = opened()
+            .map_err(|error| bad_file(&temp_path, "cannot create the file").because(error))?;
+        Ok(AtomicFile { file, temp_path, path: path.into(), resumable, finished: false })
     }
 
-    /// Where a file is until it is whole.
-    pub fn of(path: &Path) -> PathBuf {
-        beside(path, ".part")
+    /// The temporary path for `path`.
+    pub fn temp_path_for(path: &Path) -> PathBuf {
+        with_suffix(path, ".part")
     }
 
-    /// Writes on.
+    /// Appends bytes.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
@@ -70,7 +70,7 @@ impl Part {
         Ok(self.file.write_all(bytes)?)
     }
 
-    /// Puts it in its place, on the disk. A file that it replaces keeps its mode; a new one is private.
+    /// Syncs and renames the file. It inherits the mode of a replaced file; a new one is private.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
@@ -81,28 +81,28 @@ impl Part {
             self.file.set_permissions(replaced.permissions())?;
         }
         self.file.sync_all()?;
-        fs::rename(&self.at, &self.path)?;
-        self.whole = true;
-        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+        fs::rename(&self.temp_path, &self.path)?;
+        self.finished = true;
+        let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
         Ok(())
     }
 }
 
-impl Drop for Part {
+impl Drop for AtomicFile {
     fn drop(&mut self) {
-        let kept = self.lasting && self.file.metadata().is_ok_and(|there| there.len() > 0);
-        if !self.whole && !kept {
-            // What cannot be removed is overwritten the next time.
-            drop(fs::remove_file(&self.at));
+        let kept = self.resumable && self.file.metadata().is_ok_and(|metadata| metadata.len() > 0);
+        if !self.finished && !kept {
+            // If this fails, the next run overwrites the file.
+            drop(fs::remove_file(&self.temp_path));
         }
     }
 }
 
-/// The path with more at the end of its name.
-pub fn beside(path: &Path, ending: &str) -> PathBuf {
+/// Appends a suffix to the file name.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
@@ -116,21 +116,23 @@ pub fn begins_with(path: &Path, head: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kvcore::api::Kind;
+
     use super::*;
 
     #[test]
-    fn a_file_is_there_when_it_is_whole() {
+    fn the_target_is_replaced_only_on_finish() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, "before").unwrap();
-        let mut part = Part::begin(&path).unwrap();
+        let mut part = AtomicFile::create(&path).unwrap();
         part.write(b"half").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "before");
         assert_eq!(fs::read_to_string(dir.path().join("file.part")).unwrap(), "half");
         drop(part);
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing is left of it");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "the partial file remains");
 
-        let mut part = Part::begin(&path).unwrap();
+        let mut part = AtomicFile::create(&path).unwrap();
         part.write(b"all").unwrap();
         part.finish().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "all");
@@ -138,15 +140,15 @@ mod tests {
     }
 
     #[test]
-    fn what_there_is_of_one_that_can_be_resumed_stays() {
+    fn a_resumable_file_is_kept_on_drop() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        drop(Part::resume(&path, 0).unwrap());
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is worth no file");
-        let mut part = Part::resume(&path, 0).unwrap();
+        drop(AtomicFile::resume(&path, 0).unwrap());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "an empty file was kept");
+        let mut part = AtomicFile::resume(&path, 0).unwrap();
         part.write(b"one two").unwrap();
         drop(part);
-        let mut part = Part::resume(&path, 4).unwrap();
+        let mut part = AtomicFile::resume(&path, 4).unwrap();
         part.write(b"three").unwrap();
         part.finish().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "one three");
@@ -154,12 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_left_alone() {
+    fn a_directory_or_a_missing_parent_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let error = Part::begin(dir.path()).err().unwrap();
+        let error = AtomicFile::create(dir.path()).err().unwrap();
         assert_eq!(error.kind(), Kind::InvalidArgument);
-        let nowhere = dir.path().join("nowhere/file");
-        let error = Part::begin(&nowhere).err().unwrap();
+        let missing = dir.path().join("nowhere/file");
+        let error = AtomicFile::create(&missing).err().unwrap();
         assert!(error.message().contains("nowhere/file.part"), "{error}");
     }
 }

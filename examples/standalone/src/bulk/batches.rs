@@ -8,51 +8,49 @@ use std::thread;
 
 use kvcore::api::{Bytes, CallOptions, Change, Changed, Client, Error, Expiry, Op, Result};
 
-use super::checkpoint::Place;
-use crate::args::endpoints::{Hearing, PERIOD};
+use super::checkpoint::Position;
+use crate::args::endpoints::{POLL_INTERVAL, RetryWindow};
 use crate::codec::Record;
 
-/// Batches under way at once.
-const AT_ONCE: usize = 8;
+const MAX_IN_FLIGHT: usize = 8;
 
-/// What is sent and not yet acknowledged, in the order of the lines it came from.
+/// The unacknowledged batches, in input order.
 pub struct Batches {
     client: Client,
-    under_way: VecDeque<Batch>,
-    acknowledged: Place,
+    in_flight: VecDeque<Batch>,
+    acknowledged: Position,
 }
 
 struct Batch {
     keys: HashSet<Bytes>,
     requests: Requests,
-    /// Where the last of its lines ends.
-    end: Place,
+    /// The end of its last record.
+    end: Position,
 }
 
 impl Batches {
-    /// None yet; all lines up to a place are done.
-    pub fn new(client: Client, acknowledged: Place) -> Batches {
-        Batches { client, under_way: VecDeque::new(), acknowledged }
+    /// Starts after the `acknowledged` position.
+    pub fn new(client: Client, acknowledged: Position) -> Batches {
+        Batches { client, in_flight: VecDeque::new(), acknowledged }
     }
 
-    /// Up to where every line is acknowledged.
-    pub fn acknowledged(&self) -> Place {
+    /// The position up to which every record is acknowledged.
+    pub fn acknowledged(&self) -> Position {
         self.acknowledged
     }
 
-    /// Sends a batch as soon as there is room for it, and when none of its keys is in one before it: that one
-    /// could otherwise come later.
+    /// Sends a batch, after waiting for a free slot and for earlier batches that share a key with it.
     ///
     /// # Errors
-    /// What became of an earlier one, if that will not pass or did not within a minute.
-    pub fn send(&mut self, puts: Vec<Record>, end: Place) -> Result<()> {
-        let twice = |batch: &Batch| puts.iter().any(|put| batch.keys.contains(&put.key));
-        while self.under_way.len() >= AT_ONCE || self.under_way.iter().any(twice) {
+    /// An earlier batch's error, if it is not retryable or persists for a minute.
+    pub fn send(&mut self, puts: Vec<Record>, end: Position) -> Result<()> {
+        let overlaps = |batch: &Batch| puts.iter().any(|put| batch.keys.contains(&put.key));
+        while self.in_flight.len() >= MAX_IN_FLIGHT || self.in_flight.iter().any(overlaps) {
             self.await_first()?;
         }
         let keys = puts.iter().map(|put| put.key.clone()).collect();
         let requests = Requests::send(&self.client, puts);
-        self.under_way.push_back(Batch { keys, requests, end });
+        self.in_flight.push_back(Batch { keys, requests, end });
         Ok(())
     }
 
@@ -61,26 +59,26 @@ impl Batches {
     /// # Errors
     /// As [`send`](Batches::send).
     pub fn finish(&mut self) -> Result<()> {
-        while !self.under_way.is_empty() {
+        while !self.in_flight.is_empty() {
             self.await_first()?;
         }
         Ok(())
     }
 
-    /// Waits for the batch that was sent first, and sends again what failed and may succeed.
+    /// Waits for the oldest batch, and retries its transient failures.
     fn await_first(&mut self) -> Result<()> {
-        let Some(Batch { mut requests, end, .. }) = self.under_way.pop_front() else {
+        let Some(Batch { mut requests, end, .. }) = self.in_flight.pop_front() else {
             return Ok(());
         };
-        // From now on: the next line may have been long in coming.
-        let mut hearing = Hearing::begin();
+        // The window starts here, since reading the input may have blocked for a long time.
+        let mut retries = RetryWindow::start();
         loop {
             let (failed, error) = requests.wait();
-            if hearing.of(error.map_or(Ok(()), Err))?.is_some() {
+            if retries.check(error.map_or(Ok(()), Err))?.is_some() {
                 self.acknowledged = end;
                 return Ok(());
             }
-            thread::sleep(PERIOD);
+            thread::sleep(POLL_INTERVAL);
             requests = Requests::send(&self.client, failed);
         }
     }
@@ -136,18 +134,18 @@ fn split(mut records: Vec<Record>) -> (Vec<Record>, Vec<Record>) {
     records.into_iter().partition(|record| record.ttl.is_none())
 }
 
-/// The puts that failed, and why: the worst reason, one that will not pass if there is any.
+/// The failed puts and one of their errors, preferring a non-retryable one.
 fn outcome(
     puts: Vec<Record>,
-    answer: Result<Vec<Result<Changed>>>,
+    result: Result<Vec<Result<Changed>>>,
 ) -> (Vec<Record>, Option<Error>) {
-    let answers = match answer {
-        Ok(answers) => answers,
+    let results = match result {
+        Ok(results) => results,
         Err(error) => return (puts, Some(error)),
     };
     let (mut failed, mut worst) = (Vec::new(), None::<Error>);
-    for (put, answer) in puts.into_iter().zip(answers) {
-        let Err(error) = answer else { continue };
+    for (put, result) in puts.into_iter().zip(results) {
+        let Err(error) = result else { continue };
         failed.push(put);
         if worst.as_ref().is_none_or(|worst| worst.kind().retryable()) {
             worst = Some(error);
@@ -203,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_failed_is_sent_again_and_the_worst_failure_counts() {
+    fn only_failed_puts_are_retried_and_a_permanent_error_wins() {
         let puts = || ["a", "b", "c", "d"].map(|key| record(key, None)).to_vec();
         let keys =
             |puts: Vec<Record>| -> Vec<Bytes> { puts.into_iter().map(|put| put.key).collect() };
@@ -211,18 +209,18 @@ mod tests {
         let (failed, error) = outcome(puts(), Ok(vec![Ok(PUT), Ok(PUT), Ok(PUT), Ok(PUT)]));
         assert!(failed.is_empty() && error.is_none());
 
-        let answers = vec![Ok(PUT), failure(Kind::Timeout), Ok(PUT), failure(Kind::Unavailable)];
-        let (failed, error) = outcome(puts(), Ok(answers));
+        let results = vec![Ok(PUT), failure(Kind::Timeout), Ok(PUT), failure(Kind::Unavailable)];
+        let (failed, error) = outcome(puts(), Ok(results));
         assert_eq!(keys(failed), ["b", "d"]);
         assert!(error.unwrap().kind().retryable());
 
-        let answers = vec![
+        let results = vec![
             failure(Kind::Timeout),
             failure(Kind::SessionExpired),
             failure(Kind::Timeout),
             Ok(PUT),
         ];
-        let (failed, error) = outcome(puts(), Ok(answers));
+        let (failed, error) = outcome(puts(), Ok(results));
         assert_eq!((keys(failed).len(), error.unwrap().kind()), (3, Kind::SessionExpired));
 
         let (failed, error) = outcome(puts(), failure(Kind::Overloaded));

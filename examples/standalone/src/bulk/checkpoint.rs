@@ -6,19 +6,20 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crc32c::crc32c_append;
-use kvcore::api::{Error, Kind, Result};
+use kvcore::api::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use super::atomic_file::{Part, begins_with, beside};
+use super::atomic_file::{AtomicFile, begins_with, with_suffix};
 use crate::codec::Record;
+use crate::errors::bad_file;
 
-/// How often it is written down.
-const PERIOD: Duration = Duration::from_millis(500);
+/// The minimum interval between periodic saves.
+const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The end of a record in the input.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Place {
+pub struct Position {
     /// Bytes up to here, after conversion to UTF-8.
     pub offset: u64,
     /// Records up to here.
@@ -29,34 +30,34 @@ pub struct Place {
     pub checksum: Option<u32>,
 }
 
-impl Place {
-    /// The place after the next record, which ends at `offset`.
-    pub fn after(self, record: &Record, offset: u64) -> Place {
+impl Position {
+    /// The position after the next record, which ends at `offset`.
+    pub fn after(self, record: &Record, offset: u64) -> Position {
         // The lengths distinguish records that differ only in where the key ends. No TTL is zero.
         let ttl = record.ttl.map_or(0, |ttl| ttl.as_millis());
         let header = [record.key.len() as u128, record.value.len() as u128, ttl];
         let header = header.map(u128::to_le_bytes);
         let parts: [&[u8]; 3] = [header.as_flattened(), &record.key, &record.value];
         let checksum = parts.into_iter().fold(self.checksum.unwrap_or(0), crc32c_append);
-        Place { offset, records: self.records + 1, checksum: Some(checksum) }
+        Position { offset, records: self.records + 1, checksum: Some(checksum) }
     }
 
     /// Whether the input up to here is what `checkpoint` describes.
-    pub fn matches(self, checkpoint: Place) -> bool {
-        self == Place { checksum: checkpoint.checksum.or(self.checksum), ..checkpoint }
+    pub fn matches(self, checkpoint: Position) -> bool {
+        self == Position { checksum: checkpoint.checksum.or(self.checksum), ..checkpoint }
     }
 }
 
-/// `FILE.progress`: the place in FILE up to which every line is acknowledged.
-pub struct Progress {
+/// `FILE.progress`: the position in FILE up to which every line is acknowledged.
+pub struct Checkpoint {
     path: PathBuf,
-    saved: Option<(Instant, Place)>,
+    saved: Option<(Instant, Position)>,
 }
 
-impl Progress {
-    /// That of a file.
-    pub fn of(file: &Path) -> Progress {
-        Progress { path: beside(file, ".progress"), saved: None }
+impl Checkpoint {
+    /// The checkpoint for an input file.
+    pub fn for_input(file: &Path) -> Checkpoint {
+        Checkpoint { path: with_suffix(file, ".progress"), saved: None }
     }
 
     /// Refuses to replace or delete a file of the checkpoint's name that `load` did not write.
@@ -64,63 +65,62 @@ impl Progress {
     /// # Errors
     /// `InvalidArgument` naming the file.
     pub fn check_replaceable(&self) -> Result<()> {
-        for path in [&self.path, &Part::of(&self.path)] {
+        for path in [&self.path, &AtomicFile::temp_path_for(&self.path)] {
             if path.exists() && !begins_with(path, b"{\"offset\":") {
                 let message =
                     "the file exists and is not a checkpoint; move it or rename the input";
-                return Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
+                return Err(bad_file(path, message));
             }
         }
         Ok(())
     }
 
-    /// What was written down by whoever was broken off; the beginning if there is nothing.
+    /// The position saved by an interrupted load, or the start if there is none.
     ///
     /// # Errors
-    /// `InvalidArgument` if it cannot be read or makes no sense.
-    pub fn read(&self) -> Result<Place> {
-        let bad =
-            |what: &str| Error::new(Kind::InvalidArgument, what).with("file", self.path.display());
+    /// `InvalidArgument` if the checkpoint is unreadable or malformed.
+    pub fn read(&self) -> Result<Position> {
+        let bad = |message: &str| bad_file(&self.path, message);
         match fs::read(&self.path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| {
                 bad("invalid checkpoint file; delete it to start over").because(error)
             }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Place::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Position::default()),
             Err(error) => Err(bad("cannot read the checkpoint file").because(error)),
         }
     }
 
-    /// Writes a place down, unless that was done a moment ago.
+    /// Saves a position, at most once per `SAVE_INTERVAL`.
     ///
     /// # Errors
-    /// Those of [`Part`].
-    pub fn note(&mut self, place: Place) -> Result<()> {
+    /// Those of [`AtomicFile`].
+    pub fn save_if_due(&mut self, position: Position) -> Result<()> {
         match self.saved {
-            Some((at, _)) if at.elapsed() < PERIOD => Ok(()),
-            _ => self.save(place),
+            Some((at, _)) if at.elapsed() < SAVE_INTERVAL => Ok(()),
+            _ => self.save(position),
         }
     }
 
-    /// Writes a place down.
+    /// Saves a position if it has changed.
     ///
     /// # Errors
-    /// Those of [`Part`].
-    pub fn save(&mut self, place: Place) -> Result<()> {
-        let news = self.saved.is_none_or(|(_, saved)| saved != place);
-        if news && place != Place::default() {
-            let text = serde_json::to_vec(&place).map_err(|error| {
+    /// Those of [`AtomicFile`].
+    pub fn save(&mut self, position: Position) -> Result<()> {
+        let changed = self.saved.is_none_or(|(_, saved)| saved != position);
+        if changed && position != Position::default() {
+            let text = serde_json::to_vec(&position).map_err(|error| {
                 Error::internal("cannot encode the checkpoint as JSON").because(error)
             })?;
-            let mut part = Part::begin(&self.path)?;
+            let mut part = AtomicFile::create(&self.path)?;
             part.write(&text)?;
             part.write(b"\n")?;
             part.finish()?;
-            self.saved = Some((Instant::now(), place));
+            self.saved = Some((Instant::now(), position));
         }
         Ok(())
     }
 
-    /// Forgets it.
+    /// Deletes the checkpoint, if it exists.
     ///
     /// # Errors
     /// `Internal`.
@@ -134,39 +134,41 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
+    use kvcore::api::Kind;
+
     use super::*;
 
     #[test]
-    fn what_is_written_down_is_read_by_the_next_one() {
+    fn a_saved_position_is_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
-        let read = || Progress::of(&file).read().unwrap();
-        let mut progress = Progress::of(&file);
-        assert_eq!(read(), Place::default());
-        progress.note(Place::default()).unwrap();
-        assert!(!dir.path().join("file.progress").exists(), "nothing is worth no file");
-        let one = Place::default().after(&Record::new("a", "1"), 9);
+        let read = || Checkpoint::for_input(&file).read().unwrap();
+        let mut checkpoint = Checkpoint::for_input(&file);
+        assert_eq!(read(), Position::default());
+        checkpoint.save_if_due(Position::default()).unwrap();
+        assert!(!dir.path().join("file.progress").exists(), "the start position was saved");
+        let one = Position::default().after(&Record::new("a", "1"), 9);
         let other = one.after(&Record::new("b", "2"), 20);
-        progress.note(one).unwrap();
+        checkpoint.save_if_due(one).unwrap();
         assert_eq!(read(), one);
-        progress.save(other).unwrap();
+        checkpoint.save(other).unwrap();
         assert_eq!(read(), other);
-        progress.remove().unwrap();
-        progress.remove().unwrap();
+        checkpoint.remove().unwrap();
+        checkpoint.remove().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]
     fn an_edit_of_the_same_length_does_not_match() {
-        let place =
-            |first: Record| Place::default().after(&first, 5).after(&Record::new("z", "9"), 9);
-        let checkpoint = place(Record::new("ab", "1"));
-        assert!(place(Record::new("ab", "1")).matches(checkpoint));
+        let position =
+            |first: Record| Position::default().after(&first, 5).after(&Record::new("z", "9"), 9);
+        let checkpoint = position(Record::new("ab", "1"));
+        assert!(position(Record::new("ab", "1")).matches(checkpoint));
         let expiring = Record { ttl: Some(Duration::from_secs(1)), ..Record::new("ab", "1") };
         for edited in
             [Record::new("ab", "2"), Record::new("ac", "1"), Record::new("a", "b1"), expiring]
         {
-            assert!(!place(edited).matches(checkpoint));
+            assert!(!position(edited).matches(checkpoint));
         }
     }
 
@@ -174,17 +176,17 @@ mod tests {
     fn a_checkpoint_without_a_checksum_is_compared_by_position() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("file.progress"), "{\"offset\":4,\"lines\":1}\n").unwrap();
-        let checkpoint = Progress::of(&dir.path().join("file")).read().unwrap();
-        let place = |offset| Place::default().after(&Record::new("a", "1"), offset);
-        assert!(place(4).matches(checkpoint));
-        assert!(!place(5).matches(checkpoint));
+        let checkpoint = Checkpoint::for_input(&dir.path().join("file")).read().unwrap();
+        let position = |offset| Position::default().after(&Record::new("a", "1"), offset);
+        assert!(position(4).matches(checkpoint));
+        assert!(!position(5).matches(checkpoint));
     }
 
     #[test]
-    fn a_progress_without_sense_is_refused() {
+    fn a_malformed_checkpoint_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("file.progress"), "{\"offset\":12").unwrap();
-        let error = Progress::of(&dir.path().join("file")).read().unwrap_err();
+        let error = Checkpoint::for_input(&dir.path().join("file")).read().unwrap_err();
         assert_eq!(error.kind(), Kind::InvalidArgument);
         assert!(error.message().contains("file.progress"), "{error}");
     }

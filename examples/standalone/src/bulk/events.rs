@@ -16,7 +16,7 @@ struct Line {
 /// Appends the line of an event.
 ///
 /// # Errors
-/// `Internal`; a defect.
+/// `Internal`, which indicates a bug.
 pub fn write(format: Format, event: &Event, text: &mut Vec<u8>) -> Result<()> {
     let name = match (event.synced, &event.value) {
         (true, _) => "synced",
@@ -33,13 +33,13 @@ pub fn write(format: Format, event: &Event, text: &mut Vec<u8>) -> Result<()> {
             }
         }
         Format::Json => {
-            let object = change.map(|(key, value)| Object::of(key, value, event.revision));
+            let object = change.map(|(key, value)| Object::new(key, value, event.revision));
             serde_json::to_writer(
                 &mut *text,
                 &Line { event: name, object, cursor: event.cursor() },
             )
             .map_err(|error| {
-                Error::internal("an event cannot be written as json").because(error)
+                Error::internal("an event cannot be encoded as JSON").because(error)
             })?;
         }
     }

@@ -3,9 +3,9 @@
 use kvcore::api::Result;
 use serde::Serialize;
 
-use crate::codec::{Object, Record, escape};
+use crate::codec::{Object, Record};
 use crate::import::{Detected, Receiver};
-use crate::output::report;
+use crate::output::{findings, report};
 
 /// The number of pairs that are shown.
 const PAIRS: usize = 5;
@@ -37,7 +37,7 @@ impl Receiver for Preview {
     }
 
     fn warning(&mut self, message: String) {
-        report::say(&format!("warning: {message}"));
+        report::warn(&message);
     }
 }
 
@@ -45,9 +45,9 @@ impl Preview {
     /// A JSON object with complete keys and values.
     ///
     /// # Errors
-    /// `Internal`; a defect.
+    /// `Internal`, which indicates a bug.
     pub fn json(&self, detected: &Detected) -> Result<String> {
-        let first = self.first.iter().map(Object::of_record).collect();
+        let first = self.first.iter().map(Object::from_record).collect();
         report::json(&Summary { detected, count: self.count, first })
     }
 
@@ -67,9 +67,7 @@ impl Preview {
 }
 
 fn shorten(bytes: &[u8]) -> String {
-    let mut escaped = Vec::new();
-    escape(bytes, &mut escaped);
-    let text = String::from_utf8_lossy(&escaped).replace('\r', "\\x0d");
+    let text = findings::key(bytes).replace('\r', "\\x0d");
     match text.char_indices().nth(CHARACTERS) {
         Some((end, _)) => {
             format!("{}... ({} bytes)", text.get(..end).unwrap_or_default(), bytes.len())

@@ -6,17 +6,17 @@ use std::os::fd::AsFd;
 use kvcore::api::Result;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::atomic_file::Part;
+use super::atomic_file::AtomicFile;
 use crate::codec::Format;
 use crate::terminal;
 
-/// Takes what comes bit by bit.
+/// The destination of streamed output.
 pub enum Sink {
     Stdout,
     /// Stdout, with control characters escaped in the syntax of the format.
     Terminal(Format),
-    /// A file that is there only when all is in it.
-    File(Part),
+    /// A file that appears only once it is complete.
+    File(AtomicFile),
 }
 
 impl Sink {
@@ -25,13 +25,13 @@ impl Sink {
         if *terminal::STDOUT { Sink::Terminal(format) } else { Sink::Stdout }
     }
 
-    /// Writes on, now; false if nobody reads any more, which is no error: whoever reads has what he wanted.
+    /// Writes without buffering. Returns false if the reader has closed the pipe.
     ///
     /// # Errors
     /// `Internal`, or `StorageFull` on a full disk.
     pub fn write(&mut self, bytes: &[u8]) -> Result<bool> {
         match self {
-            Sink::Stdout => taken(&mut io::stdout().lock(), bytes),
+            Sink::Stdout => write_unless_closed(&mut io::stdout().lock(), bytes),
             Sink::Terminal(Format::Tsv) => Sink::Stdout.write(terminal::text(bytes).as_bytes()),
             Sink::Terminal(Format::Json) => {
                 Sink::Stdout.write(terminal::json(&String::from_utf8_lossy(bytes)).as_bytes())
@@ -40,10 +40,10 @@ impl Sink {
         }
     }
 
-    /// Says that this was all.
+    /// Completes the output.
     ///
     /// # Errors
-    /// Those of [`Part::finish`].
+    /// Those of [`AtomicFile::finish`].
     pub fn finish(self) -> Result<()> {
         match self {
             Sink::Stdout | Sink::Terminal(_) => Ok(()),
@@ -60,7 +60,7 @@ pub fn is_closed(output: &impl AsFd) -> bool {
         && polled.iter().any(|it| it.revents().intersects(PollFlags::HUP | PollFlags::ERR))
 }
 
-fn taken(out: &mut impl Write, bytes: &[u8]) -> Result<bool> {
+fn write_unless_closed(out: &mut impl Write, bytes: &[u8]) -> Result<bool> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         written => Ok(written.map(|()| true)?),
@@ -72,14 +72,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_closed_pipe_is_an_end_and_no_error() {
+    fn a_closed_pipe_is_not_an_error() {
         let (reader, mut writer) = io::pipe().unwrap();
-        assert!(taken(&mut writer, b"all").unwrap());
+        assert!(write_unless_closed(&mut writer, b"all").unwrap());
         assert!(!is_closed(&writer));
         drop(reader);
         assert!(is_closed(&writer));
-        assert!(!taken(&mut writer, b"more").unwrap());
-        let mut room = [0; 2];
-        assert!(taken(&mut room.as_mut_slice(), b"much").is_err());
+        assert!(!write_unless_closed(&mut writer, b"more").unwrap());
+        let mut buffer = [0; 2];
+        assert!(write_unless_closed(&mut buffer.as_mut_slice(), b"much").is_err());
     }
 }

@@ -16,7 +16,7 @@ const REREADS: usize = 8;
 const REREAD_KEYS: usize = limits::ANSWER_BYTES / limits::VALUE_BYTES;
 
 /// A pair, and its remaining time if it expires.
-pub type Timed = (Pair, Option<Duration>);
+pub type PairWithTtl = (Pair, Option<Duration>);
 
 /// The revision and remaining time of a key.
 type Expires = (Revision, Option<Duration>);
@@ -60,7 +60,7 @@ impl Reads for Reader {
 ///
 /// # Errors
 /// Those of the reads, except `Unsupported`: such a cluster has no TTLs.
-pub fn attach(reads: &impl Reads, pairs: Vec<Pair>) -> Result<Vec<Timed>> {
+pub fn attach(reads: &impl Reads, pairs: Vec<Pair>) -> Result<Vec<PairWithTtl>> {
     let ttls = match reads.ttls(&keys(&pairs)) {
         Err(error) if error.kind() == Kind::Unsupported => {
             return Ok(pairs.into_iter().map(|pair| (pair, None)).collect());
@@ -79,7 +79,11 @@ pub fn attach(reads: &impl Reads, pairs: Vec<Pair>) -> Result<Vec<Timed>> {
     Ok(page)
 }
 
-fn reread(reads: &impl Reads, mut changed: Vec<Timed>, page: &mut Vec<Timed>) -> Result<()> {
+fn reread(
+    reads: &impl Reads,
+    mut changed: Vec<PairWithTtl>,
+    page: &mut Vec<PairWithTtl>,
+) -> Result<()> {
     for _ in 0..REREADS {
         let again: Vec<_> = changed.into_iter().map(|(pair, _)| pair.key).collect();
         let pairs: Vec<_> = reads.pairs(&again)?.into_iter().flatten().collect();
@@ -97,8 +101,8 @@ fn reread(reads: &impl Reads, mut changed: Vec<Timed>, page: &mut Vec<Timed>) ->
 fn match_revisions(
     pairs: Vec<Pair>,
     ttls: Vec<Option<Expires>>,
-    page: &mut Vec<Timed>,
-) -> Vec<Timed> {
+    page: &mut Vec<PairWithTtl>,
+) -> Vec<PairWithTtl> {
     let mut changed = Vec::new();
     for (pair, ttl) in pairs.into_iter().zip(ttls) {
         match ttl {
@@ -124,7 +128,7 @@ mod tests {
 
     use super::*;
 
-    /// A store in which a key's name says what happened to it after a scan at revision 1. The TTL in seconds equals
+    /// A store in which a key's name encodes what happened to it after a scan at revision 1. The TTL in seconds equals
     /// the revision.
     #[derive(Default)]
     struct Store {
@@ -162,7 +166,7 @@ mod tests {
         Pair { key, value: revision.to_string().into(), revision }
     }
 
-    fn page(store: &Store, keys: &[&'static str]) -> Result<Vec<Timed>> {
+    fn page(store: &Store, keys: &[&'static str]) -> Result<Vec<PairWithTtl>> {
         attach(store, keys.iter().map(|key| pair((*key).into(), 1)).collect())
     }
 

@@ -21,10 +21,10 @@ pub struct Manual {
 }
 
 impl Manual {
-    /// Prints the main page, or writes all pages and prints where they are.
+    /// Prints the main page, or writes all pages and prints their paths.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the directory, if it cannot be made or written to.
+    /// `InvalidArgument` naming the directory, if it cannot be created or written to.
     pub fn run(self) -> Result<ExitCode> {
         match self.dir {
             Some(dir) => {
@@ -48,14 +48,14 @@ impl Manual {
 }
 
 fn command() -> clap::Command {
-    // `--help` says the same.
+    // The subcommand duplicates `--help`.
     CommandLine::command().disable_help_subcommand(true)
 }
 
 fn write(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     fs::create_dir_all(dir)?;
     let mut command = command();
-    // Gives each of them its whole name, and the options that all have.
+    // Propagates full names and global options to the subcommands.
     command.build();
     let commands: Vec<_> = command.get_subcommands().cloned().collect();
     let pages = std::iter::once(command).chain(commands);
@@ -72,14 +72,14 @@ mod tests {
     const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md");
 
     #[test]
-    fn the_reference_is_what_the_program_says() {
+    fn the_reference_matches_the_help() {
         let options = MarkdownOptions::new().title("The command line".into()).show_footer(false);
-        let said = help_markdown_command_custom(&command(), &options);
+        let generated = help_markdown_command_custom(&command(), &options);
         if std::env::var_os("WRITE_REFERENCE").is_some() {
-            fs::write(REFERENCE, &said).unwrap();
+            fs::write(REFERENCE, &generated).unwrap();
         }
         let written = fs::read_to_string(REFERENCE).unwrap_or_default();
-        assert!(written == said, "docs/cli.md is out of date: `make reference` writes it");
+        assert!(written == generated, "docs/cli.md is out of date: `make reference` writes it");
     }
 
     #[test]

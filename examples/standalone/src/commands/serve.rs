@@ -16,8 +16,8 @@ use crate::output::report;
 use crate::signals::Listener;
 use crate::{logging, malloc};
 
-/// How often memory that has become free is given back to the system.
-const TIDYING: Duration = Duration::from_secs(60);
+/// How often freed memory is returned to the operating system.
+const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub struct Serve {
@@ -29,22 +29,20 @@ pub struct Serve {
     config: Option<PathBuf>,
 }
 
-/// What the main thread waits for.
+/// Wakes the main thread.
 enum Event {
-    /// The start is over, well or not.
+    /// Startup has succeeded or failed.
     Started,
-    /// Somebody asks the program to end.
-    Asked,
-    /// The node is no member any more, or cannot go on, or will not get to know.
+    ShutdownRequested,
+    /// The node has left the cluster or failed, or its membership cannot be determined.
     Departed,
 }
 
 impl Serve {
-    /// Serves until SIGTERM or SIGINT, of which a second one ends the process at once, or until the node
-    /// is no longer a member of its cluster, or cannot go on.
+    /// Serves until SIGTERM or SIGINT, or until the node leaves the cluster or fails. A second signal exits at once.
     ///
     /// # Errors
-    /// Those of the settings, of [`Node::start`] and of [`Node::departed`]; what went wrong while closing.
+    /// Those of the settings, [`Node::start`], [`Node::departed`] and closing the node.
     pub fn run(self) -> Result<ExitCode> {
         let path = self.config.or_else(|| environment::get("config").map(PathBuf::from));
         let path = path.map(path::expand);
@@ -56,7 +54,7 @@ impl Serve {
         let lower = read();
         let fallback = || Settings::log_format_of(environment::get);
         let settings = self.settings.over(lower.as_ref().map_or_else(|_| fallback(), Clone::clone));
-        logging::begin_queued(
+        logging::init_queued(
             // `raft_inner` logs each call to a stopped replica, which is normal after a split or a move.
             "warn,kvcore=info,distkv=info,openraft=error,openraft::raft::raft_inner=off",
             settings.log_format(),
@@ -66,9 +64,9 @@ impl Serve {
         let config = settings.node_config()?;
 
         raise_descriptor_limit();
-        let (tell, events) = sync_channel(4);
-        let _signals = listen(tell.clone())?;
-        serve(config, tell, &events).map(|()| ExitCode::SUCCESS)
+        let (sender, events) = sync_channel(4);
+        let _signals = listen(sender.clone())?;
+        serve(config, sender, &events).map(|()| ExitCode::SUCCESS)
     }
 }
 
@@ -83,13 +81,13 @@ fn raise_descriptor_limit() {
     }
 }
 
-fn serve(config: NodeOptions, tell: SyncSender<Event>, events: &Receiver<Event>) -> Result<()> {
+fn serve(config: NodeOptions, sender: SyncSender<Event>, events: &Receiver<Event>) -> Result<()> {
     let start = Node::start_with(config);
-    // Both ends of the channel live until the program ends, and it has room for all that is ever sent.
-    let started = tell.clone();
+    // Sending cannot fail: the receiver lives until exit, and the capacity covers all events.
+    let started = sender.clone();
     start.on_ready(move || drop(started.try_send(Event::Started)));
-    if let Ok(Event::Asked) = events.recv() {
-        return give_up(start);
+    if let Ok(Event::ShutdownRequested) = events.recv() {
+        return cancel_startup(start);
     }
     let node = start.wait()?;
 
@@ -99,19 +97,19 @@ fn serve(config: NodeOptions, tell: SyncSender<Event>, events: &Receiver<Event>)
     // A reader of the ready line can rely on the startup warnings being in the log.
     logging::flush();
     if let Err(error) = report::print(ready.as_bytes()) {
-        // Whoever started the node no longer wants to hear from it; its clients do.
+        // Keep serving clients even if stdout is closed.
         tracing::warn!(%error, "the ready line could not be printed");
     }
     let departed = node.departed();
-    departed.on_ready(move || drop(tell.try_send(Event::Departed)));
+    departed.on_ready(move || drop(sender.try_send(Event::Departed)));
     loop {
-        match events.recv_timeout(TIDYING) {
-            Err(RecvTimeoutError::Timeout) => malloc::give_back(),
+        match events.recv_timeout(TRIM_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => malloc::trim(),
             Ok(Event::Started) => {}
-            Ok(Event::Asked) | Err(RecvTimeoutError::Disconnected) => break,
+            Ok(Event::ShutdownRequested) | Err(RecvTimeoutError::Disconnected) => break,
             Ok(Event::Departed) => match departed.take() {
                 Some(Err(error)) if error.kind() == Kind::Corruption => {
-                    // The reason for ending says more than what closing might add.
+                    // Report the corruption rather than a secondary error from closing.
                     drop(node.close());
                     return Err(error);
                 }
@@ -128,8 +126,8 @@ fn serve(config: NodeOptions, tell: SyncSender<Event>, events: &Receiver<Event>)
     node.close()
 }
 
-/// Ends a start that is no longer wanted; that it did not get to its end is no error then.
-fn give_up(start: Op<Node>) -> Result<()> {
+/// Cancels startup. An incomplete startup is then not an error.
+fn cancel_startup(start: Op<Node>) -> Result<()> {
     start.cancel();
     match start.wait() {
         Ok(node) => node.close(),
@@ -140,19 +138,19 @@ fn give_up(start: Op<Node>) -> Result<()> {
     }
 }
 
-/// Asks for a shutdown at the first SIGTERM or SIGINT, and exits at the second.
-fn listen(tell: SyncSender<Event>) -> Result<Listener> {
-    let mut asked = false;
+/// Requests a shutdown at the first SIGTERM or SIGINT, and exits at the second.
+fn listen(sender: SyncSender<Event>) -> Result<Listener> {
+    let mut requested = false;
     Listener::start(&[SIGTERM, SIGINT, SIGHUP], move |signal| {
         if signal.number == SIGHUP {
             tracing::info!(
                 "ignoring SIGHUP: TLS files reload by themselves, and other settings need a restart"
             );
-        } else if std::mem::replace(&mut asked, true) {
+        } else if std::mem::replace(&mut requested, true) {
             // Every acknowledged write is already on disk.
             signal_hook::low_level::exit(1);
         } else {
-            drop(tell.try_send(Event::Asked));
+            drop(sender.try_send(Event::ShutdownRequested));
         }
     })
 }

@@ -4,7 +4,7 @@ use super::header::{Row, Titles};
 use super::options::{Column, Options};
 use super::{Output, invalid};
 
-/// The most columns of a row, as in Excel.
+/// The maximum number of columns, as in Excel.
 const MAX_COLUMNS: usize = 16_384;
 
 /// The rows in which a header below a title is looked for.
@@ -83,7 +83,7 @@ impl<'a> Columns<'a> {
                     self.resolve(&vec![""; width])?;
                     self.rows = 1;
                 }
-                Err(unclear) => return Err(unclear),
+                Err(error) => return Err(error),
             }
         }
         if row.len() < 2 {

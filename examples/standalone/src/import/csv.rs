@@ -168,8 +168,9 @@ fn skip_line_breaks(mut text: &[u8]) -> &[u8] {
 }
 
 fn csv_error(error: csv::Error) -> Error {
+    let message = error.to_string();
     match error.into_kind() {
         csv::ErrorKind::Io(error) => read_error(error),
-        other => Error::internal(format!("unexpected error of the CSV parser: {other:?}")),
+        _ => Error::internal(format!("unexpected CSV parser error: {message}")),
     }
 }

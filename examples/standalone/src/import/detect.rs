@@ -162,7 +162,7 @@ fn delimiter(input: &mut Input<'_>) -> Result<Option<u8>> {
     }
 }
 
-/// Tells the kinds of JSON apart by the fields of the first object.
+/// Distinguishes the kinds of JSON by the fields of the first object.
 fn json(input: &mut Input<'_>, first: &[u8], format: InputFormat) -> Result<Layout> {
     let is_array = first.starts_with(b"[");
     let is_multiline = first.ends_with(&[input.newline])

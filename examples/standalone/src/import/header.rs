@@ -8,7 +8,7 @@ use super::options::Options;
 const UNCLEAR: &str =
     "the rows above look like a title, and it is unclear whether this row is the header";
 
-/// What a row is.
+/// The classification of a row.
 pub enum Row {
     Title,
     Header,

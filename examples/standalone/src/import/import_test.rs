@@ -243,9 +243,9 @@ fn a_title_above_the_header_is_skipped_or_reported() {
             for header in ["key,value", "User ID,Email"] {
                 reads("--header", table(&format!("{title}\n{header}")), &USERS, &["is skipped"]);
             }
-            let unclear = table(&format!("{title}\nlogin,person"));
-            assert_eq!(refuses("--header", &unclear, &["title", "--skip-rows"]), 0);
-            reads("--key-column=login", &unclear, &USERS, &["is skipped"]);
+            let error = table(&format!("{title}\nlogin,person"));
+            assert_eq!(refuses("--header", &error, &["title", "--skip-rows"]), 0);
+            reads("--key-column=login", &error, &USERS, &["is skipped"]);
         }
         for title in ["Report,", "Users by name,\n,"] {
             reads("--header", table(&format!("{title}\nkey,value")), &USERS, &["is skipped"]);
@@ -349,11 +349,11 @@ fn an_endless_record_is_an_error() {
 }
 
 /// Bytes that mean something in one of the formats.
-fn special_bytes(least: usize) -> impl Strategy<Value = Vec<u8>> {
+fn special_bytes(min_len: usize) -> impl Strategy<Value = Vec<u8>> {
     let parts =
         ["\t", "\n", "\r", "\\", "\"", "{", "[", ",", " ", "\u{feff}", "key", "value", "sep=", "a"];
     let part = prop_oneof![9 => prop::sample::select(parts.to_vec()).prop_map(|part| part.as_bytes().to_vec()), 1 => vec(any::<u8>(), 1)];
-    vec(part, least..4).prop_map(|parts| parts.concat())
+    vec(part, min_len..4).prop_map(|parts| parts.concat())
 }
 
 fn store() -> impl Strategy<Value = Vec<Record>> {

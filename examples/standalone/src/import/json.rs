@@ -14,7 +14,7 @@ use super::input::{Input, read_error, too_long};
 use super::{Output, invalid};
 use crate::codec::{self, BOM, Format, Object};
 
-/// What a stream consists of. Objects and entries may be inside arrays.
+/// The kind of items in a stream. Objects and entries may be inside arrays.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Contents {
     /// The objects of `dump`.

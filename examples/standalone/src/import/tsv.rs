@@ -51,7 +51,7 @@ impl Line {
     }
 }
 
-/// What a CR at the end of a line means.
+/// The interpretation of a trailing CR.
 #[derive(Clone, Copy, PartialEq)]
 enum Endings {
     Known(Action),

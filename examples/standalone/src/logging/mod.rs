@@ -13,30 +13,28 @@ use tracing_subscriber::fmt::format::FmtSpan;
 pub use self::format::LogFormat;
 use self::queue::Queue;
 
-/// The variable that says which events are shown, as in `DISTKV_LOG=debug` or
-/// `DISTKV_LOG=warn,kvcore::node=trace`.
+/// The variable with the log filter, such as `debug` or `warn,kvcore::node=trace`.
 const VARIABLE: &str = "DISTKV_LOG";
 
-/// What a call waits for is shown if it is asked for by name, as in `DISTKV_LOG=off,stages=trace`: how long each stage
-/// took.
+/// A filter that names this target, such as `off,stages=trace`, logs the duration of each stage of a call.
 const STAGES: &str = "stages";
 
 /// Set by `serve` and `queue work`. Other commands write to stderr directly.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
-/// Shows events on stderr from now on: those that `DISTKV_LOG` names, or else those of `default`.
+/// Starts logging to stderr, filtered by `DISTKV_LOG` or else by `default`.
 ///
 /// # Errors
 /// `InvalidArgument` if `DISTKV_LOG` does not parse.
-pub fn begin(default: &str) -> Result<()> {
+pub fn init(default: &str) -> Result<()> {
     subscribe(default, LogFormat::Text)
 }
 
-/// Like [`begin`], but a separate thread writes until [`end`], so that a blocked stderr blocks nothing else.
+/// Like [`init`], but a separate thread writes until [`shutdown`], so that a blocked stderr blocks nothing else.
 ///
 /// # Errors
-/// As [`begin`]; `Internal` if the thread cannot be started.
-pub fn begin_queued(default: &str, format: LogFormat) -> Result<()> {
+/// As [`init`]; `Internal` if the thread cannot be started.
+pub fn init_queued(default: &str, format: LogFormat) -> Result<()> {
     if QUEUE.get().is_none() {
         let queue = Arc::new(Queue::new(format));
         let writer = queue.clone();
@@ -58,7 +56,7 @@ pub fn flush() {
 }
 
 /// Writes the queued records, followed by the program's final error if there is one.
-pub fn end(error: Option<&str>) {
+pub fn shutdown(error: Option<&str>) {
     if let Some(queue) = QUEUE.get() {
         queue.close(error);
         queue.flush();
@@ -72,20 +70,20 @@ fn subscribe(default: &str, format: LogFormat) -> Result<()> {
     if tracing::dispatcher::has_been_set() {
         return Ok(());
     }
-    let wanted = std::env::var(VARIABLE).unwrap_or_default();
-    let wanted = if wanted.is_empty() { default } else { &wanted };
-    let filter = EnvFilter::try_new(wanted).map_err(|error| {
+    let directives = std::env::var(VARIABLE).unwrap_or_default();
+    let directives = if directives.is_empty() { default } else { &directives };
+    let filter = EnvFilter::try_new(directives).map_err(|error| {
         Error::new(Kind::InvalidArgument, "invalid log filter")
             .with("variable", VARIABLE)
-            .with("value", wanted)
+            .with("value", directives)
             .because(error)
     })?;
-    let ends = if wanted.contains(STAGES) { FmtSpan::CLOSE } else { FmtSpan::NONE };
+    let span_events = if directives.contains(STAGES) { FmtSpan::CLOSE } else { FmtSpan::NONE };
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| Records)
         .with_ansi(false)
-        .with_span_events(ends);
+        .with_span_events(span_events);
     let installed = match format {
         LogFormat::Text => builder.try_init(),
         LogFormat::Json => builder.event_format(format::Json).try_init(),

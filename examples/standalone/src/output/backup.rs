@@ -16,9 +16,9 @@ pub fn time(unix_ms: u64) -> String {
     )
 }
 
-/// One fact a line.
+/// Renders one field per line.
 pub fn summary(info: &BackupInfo) -> String {
-    let facts = [
+    let fields = [
         ("cluster", info.cluster.clone()),
         (if info.salvaged { "salvaged" } else { "taken" }, time(info.created_ms)),
         ("keys", info.keys.to_string()),
@@ -31,21 +31,21 @@ pub fn summary(info: &BackupInfo) -> String {
         ("highest revision", info.revision.to_string()),
         ("format", info.format.to_string()),
     ];
-    facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect()
+    fields.iter().map(|(name, value)| format!("{name:<20}{value}\n")).collect()
 }
 
-/// One count a line.
+/// Renders one count per line.
 pub fn restored_prefix(counts: &RestoredPrefix) -> String {
-    let facts = [
+    let fields = [
         ("restored", counts.restored),
         ("overwritten", counts.overwritten),
-        ("kept, as they exist", counts.kept),
-        ("skipped, of queues", counts.skipped),
+        ("kept (existing)", counts.kept),
+        ("skipped (queues)", counts.skipped),
     ];
-    facts.iter().map(|(name, count)| format!("{name:<21}{count}\n")).collect()
+    fields.iter().map(|(name, count)| format!("{name:<21}{count}\n")).collect()
 }
 
-/// The groups, then what may be missing.
+/// Renders the groups, followed by possible data loss.
 #[cfg(feature = "rocksdb")]
 pub fn salvage(report: &SalvageReport) -> String {
     // Paths and findings may hold control characters.

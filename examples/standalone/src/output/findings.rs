@@ -1,4 +1,4 @@
-//! Prints the reports that all nodes contribute to, and says what they lack.
+//! Prints reports that are collected from all nodes, and warns if they are partial.
 
 use std::process::ExitCode;
 
@@ -22,7 +22,7 @@ pub fn print(
         fields.insert("partial".into(), coverage.partial.into());
         fields.insert("missing_nodes".into(), coverage.missing_nodes.clone().into());
         fields.insert("missing_partitions".into(), coverage.missing_partitions.clone().into());
-        return report::print(report::json(&object)?.as_bytes()).map(|()| ExitCode::SUCCESS);
+        return report::print_result(&report::json(&object)?);
     }
     report::print(text.as_bytes())?;
     warn_if_partial(coverage);
@@ -32,14 +32,14 @@ pub fn print(
 /// Names the missing nodes and partitions on stderr.
 pub fn warn_if_partial(coverage: &Coverage) {
     if !coverage.missing_nodes.is_empty() {
-        report::say(&format!(
+        report::eprint_line(&format!(
             "partial result: these nodes are down, slow or too old: {}",
             coverage.missing_nodes.join(", ")
         ));
     }
     if !coverage.missing_partitions.is_empty() {
         let numbers = Vec::from_iter(coverage.missing_partitions.iter().map(u16::to_string));
-        report::say(&format!(
+        report::eprint_line(&format!(
             "partial result: these partitions had no single leader: {}",
             numbers.join(", ")
         ));

@@ -4,16 +4,16 @@ use kvcore::api::MoveStatus;
 
 use super::table;
 
-/// How many moves are under way, and how far they are.
+/// One line with the number of moves and their total progress.
 pub fn headline(moves: &[MoveStatus]) -> String {
     let sent = match sum(moves) {
         (0, 0) => String::new(),
         _ => format!(", {} sent", sent(moves)),
     };
     match moves.len() {
-        0 => "no moves under way\n".into(),
-        1 => format!("1 move under way{sent}\n"),
-        count => format!("{count} moves under way{sent}\n"),
+        0 => "no moves in progress\n".into(),
+        1 => format!("1 move in progress{sent}\n"),
+        count => format!("{count} moves in progress{sent}\n"),
     }
 }
 
@@ -26,36 +26,36 @@ pub fn table(moves: &[MoveStatus], columns: usize) -> String {
         [name, from.to_owned(), to.to_owned(), sent(moves)]
     };
     let end = |end: &Option<String>| end.clone().unwrap_or_else(|| "-".into());
-    let each = moves.iter().map(|one| {
-        let name = one.partition.to_string();
-        row(name, &end(&one.from), &end(&one.to), std::slice::from_ref(one))
+    let each = moves.iter().map(|status| {
+        let name = status.partition.to_string();
+        row(name, &end(&status.from), &end(&status.to), std::slice::from_ref(status))
     });
     let rows = each.chain(std::iter::once(row("all".into(), "", "", moves)));
     let lines: Vec<_> = table::lines(["PARTITION", "FROM", "TO", "SENT"], rows).collect();
-    let taken = lines.iter().map(|line| line.chars().count()).max().unwrap_or_default();
-    let room = table::room(columns, taken + 2);
-    let sums = moves.iter().map(|one| sum(std::slice::from_ref(one)));
+    let row_width = lines.iter().map(|line| line.chars().count()).max().unwrap_or_default();
+    let bar_width = table::bar_width(columns, row_width + 2);
+    let sums = moves.iter().map(|status| sum(std::slice::from_ref(status)));
     let bars = sums
         .chain(std::iter::once(sum(moves)))
-        .map(|(sent, bytes)| table::progress(sent, bytes, room));
+        .map(|(sent, bytes)| table::progress(sent, bytes, bar_width));
     let bars = std::iter::once(String::new()).chain(bars);
     let lines = lines.iter().zip(bars);
     lines
-        .map(|(line, bar)| (table::pad(line, taken) + "  " + &bar).trim_end().to_owned() + "\n")
+        .map(|(line, bar)| (table::pad(line, row_width) + "  " + &bar).trim_end().to_owned() + "\n")
         .collect()
 }
 
-/// What has been sent, and of how much.
+/// The bytes sent and the total bytes.
 fn sum(moves: &[MoveStatus]) -> (u64, u64) {
-    let sent = moves.iter().map(|one| one.sent).fold(0, u64::saturating_add);
-    let bytes = moves.iter().map(|one| one.bytes).fold(0, u64::saturating_add);
+    let sent = moves.iter().map(|status| status.sent).fold(0, u64::saturating_add);
+    let bytes = moves.iter().map(|status| status.bytes).fold(0, u64::saturating_add);
     (sent, bytes)
 }
 
 fn sent(moves: &[MoveStatus]) -> String {
     let (sent, bytes) = sum(moves);
     match (sent, bytes) {
-        // The leader that knows the size is not known; or there is nothing in the partition.
+        // The partition is empty, or its leader, which reports the size, is unknown.
         (0, 0) => "-".into(),
         (sent, bytes) => format!("{} of {}", table::bytes(sent), table::bytes(bytes)),
     }
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn each_move_has_its_bar_and_all_have_one() {
+    fn each_move_and_the_total_have_a_bar() {
         assert_eq!(
             table(&moves(), 80),
             "PARTITION  FROM              TO                SENT\n\
@@ -99,10 +99,10 @@ mod tests {
     }
 
     #[test]
-    fn a_headline_says_how_far_all_is() {
-        assert_eq!(headline(&moves()), "3 moves under way, 6.0 MiB of 10.0 MiB sent\n");
-        assert_eq!(headline(&moves()[..1]), "1 move under way, 6.0 MiB of 8.0 MiB sent\n");
-        assert_eq!(headline(&moves()[2..]), "1 move under way\n");
-        assert_eq!(headline(&[]), "no moves under way\n");
+    fn the_headline_shows_total_progress() {
+        assert_eq!(headline(&moves()), "3 moves in progress, 6.0 MiB of 10.0 MiB sent\n");
+        assert_eq!(headline(&moves()[..1]), "1 move in progress, 6.0 MiB of 8.0 MiB sent\n");
+        assert_eq!(headline(&moves()[2..]), "1 move in progress\n");
+        assert_eq!(headline(&[]), "no moves in progress\n");
     }
 }

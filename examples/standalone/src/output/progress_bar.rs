@@ -5,47 +5,47 @@ use std::sync::Arc;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use kvcore::api::{Error, OnProgress, Progress, Result};
 
-/// For so many bytes, or for as many as come.
+/// A bar that counts bytes, or a spinner if the total is unknown.
 ///
 /// # Errors
-/// `Internal`; a defect.
-pub fn bytes(verb: &'static str, bytes: Option<u64>) -> Result<ProgressBar> {
+/// `Internal`, which indicates a bug.
+pub fn bytes(label: &'static str, bytes: Option<u64>) -> Result<ProgressBar> {
     match bytes {
         Some(bytes) => {
             let template = "{msg} {wide_bar} {bytes} of {total_bytes} in {elapsed}";
-            Ok(ProgressBar::new(bytes).with_style(style(template)?).with_message(verb))
+            Ok(ProgressBar::new(bytes).with_style(style(template)?).with_message(label))
         }
         None => {
             let template = "{msg} {spinner} {bytes} in {elapsed}";
-            Ok(ProgressBar::no_length().with_style(style(template)?).with_message(verb))
+            Ok(ProgressBar::no_length().with_style(style(template)?).with_message(label))
         }
     }
 }
 
-/// For as many keys as there are.
+/// A spinner that counts keys.
 ///
 /// # Errors
-/// `Internal`; a defect.
-pub fn keys(verb: &'static str) -> Result<ProgressBar> {
+/// `Internal`, which indicates a bug.
+pub fn keys(label: &'static str) -> Result<ProgressBar> {
     let template = "{msg} {spinner} {human_pos} keys in {elapsed}";
-    Ok(ProgressBar::no_length().with_style(style(template)?).with_message(verb))
+    Ok(ProgressBar::no_length().with_style(style(template)?).with_message(label))
 }
 
-/// A bar, and the callback through which the core moves it.
+/// A bar, and the callback through which the core updates it.
 ///
 /// # Errors
-/// `Internal`; a bug.
-pub fn reported(verb: &'static str) -> Result<(ProgressBar, OnProgress)> {
+/// `Internal`, which indicates a bug.
+pub fn reported(label: &'static str) -> Result<(ProgressBar, OnProgress)> {
     let bar = ProgressBar::no_length()
         .with_style(style("{prefix} {wide_bar} {msg} ({elapsed})")?)
-        .with_prefix(verb);
-    let moved = bar.clone();
+        .with_prefix(label);
+    let handle = bar.clone();
     let report = move |progress: Progress| {
         if progress.total > 0 {
-            moved.set_length(progress.total);
-            moved.set_position(progress.done);
+            handle.set_length(progress.total);
+            handle.set_position(progress.done);
         }
-        moved.set_message(format!(
+        handle.set_message(format!(
             "{} keys, {}",
             HumanCount(progress.keys),
             HumanBytes(progress.bytes)
@@ -54,9 +54,10 @@ pub fn reported(verb: &'static str) -> Result<(ProgressBar, OnProgress)> {
     Ok((bar, Arc::new(report)))
 }
 
-fn style(template: &str) -> Result<ProgressStyle> {
-    let unable = |error| Error::internal("cannot draw the progress bar").because(error);
-    let style = ProgressStyle::with_template(template).map_err(unable)?;
+/// The common style of all bars.
+pub fn style(template: &str) -> Result<ProgressStyle> {
+    let template_error = |error| Error::internal("cannot draw the progress bar").because(error);
+    let style = ProgressStyle::with_template(template).map_err(template_error)?;
     Ok(style.progress_chars("█▉▊▋▌▍▎▏░"))
 }
 

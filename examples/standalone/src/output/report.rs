@@ -1,6 +1,7 @@
 //! Prints results to stdout and diagnostics to stderr, and formats member and inspection reports.
 
 use std::io::Write;
+use std::process::ExitCode;
 
 #[cfg(feature = "rocksdb")]
 use kvcore::api::Inspection;
@@ -9,10 +10,10 @@ use kvcore::api::{Error, MemberStatus, Result};
 use super::table;
 use crate::terminal;
 
-/// Writes a result to stdout, now. On a terminal, control characters other than tabs and newlines are escaped.
+/// Writes and flushes stdout. On a terminal, control characters other than tabs and newlines are escaped.
 ///
 /// # Errors
-/// `Internal` if stdout takes no more, `StorageFull` if it is a file on a full disk.
+/// `Internal` if stdout is not writable, `StorageFull` if it is a file on a full disk.
 pub fn print(result: &[u8]) -> Result<()> {
     if *terminal::STDOUT { print_raw(terminal::text(result).as_bytes()) } else { print_raw(result) }
 }
@@ -32,9 +33,9 @@ pub fn print_raw(result: &[u8]) -> Result<()> {
 ///
 /// # Errors
 /// As [`print()`].
-pub fn print_beside(text: &str, stdout_is_taken: bool) -> Result<()> {
+pub fn print_summary(text: &str, stdout_is_taken: bool) -> Result<()> {
     if stdout_is_taken {
-        say(text.trim_end());
+        eprint_line(text.trim_end());
         return Ok(());
     }
     print(text.as_bytes())
@@ -48,34 +49,45 @@ pub fn print_number(
     field: &str,
     number: impl Into<serde_json::Number>,
     as_json: bool,
-) -> Result<()> {
+) -> Result<ExitCode> {
     let number = number.into();
-    let text = match as_json {
-        true => json(&serde_json::json!({ field: number }))?,
-        false => format!("{number}\n"),
-    };
-    print(text.as_bytes())
+    print_json_or(as_json, &serde_json::json!({ field: number }), &format!("{number}\n"))
+}
+
+/// Prints the result of a command that has succeeded.
+pub fn print_result(text: &str) -> Result<ExitCode> {
+    print(text.as_bytes()).map(|()| ExitCode::SUCCESS)
+}
+
+/// As [`print_result`], with either `value` as JSON or `text`.
+pub fn print_json_or(as_json: bool, value: &impl serde::Serialize, text: &str) -> Result<ExitCode> {
+    if as_json { print_result(&json(value)?) } else { print_result(text) }
 }
 
 /// Writes one line to stderr.
-pub fn say(line: &str) {
+pub fn eprint_line(line: &str) {
     let line = if *terminal::STDERR { &terminal::text(line.as_bytes()) } else { line };
-    // There is nowhere left to complain to if stderr is closed; the exit code says the rest.
+    // A failure to write to stderr cannot be reported.
     drop(writeln!(std::io::stderr(), "{line}"));
 }
 
-/// As JSON for programs.
+/// Writes a warning to stderr.
+pub fn warn(message: &str) {
+    eprint_line(&format!("warning: {message}"));
+}
+
+/// Serializes a value as indented JSON.
 ///
 /// # Errors
-/// `Internal`; a defect.
+/// `Internal`, which indicates a bug.
 pub fn json<T: serde::Serialize>(value: &T) -> Result<String> {
     serde_json::to_string_pretty(value)
         .map(|text| if *terminal::STDOUT { terminal::json(&text) } else { text })
         .map(|text| text + "\n")
-        .map_err(|error| Error::internal("a report cannot be written as json").because(error))
+        .map_err(|error| Error::internal("a report cannot be encoded as JSON").because(error))
 }
 
-/// The members, one a line under a heading.
+/// Renders the members as a table.
 pub fn members(members: &[MemberStatus]) -> String {
     let heading = ["NODE", "ADDRESS", "STATE", "WEIGHT", "ZONE", "REPLICAS", "LEADERS"];
     let rows = members.iter().map(|member| {
@@ -92,21 +104,22 @@ pub fn members(members: &[MemberStatus]) -> String {
     table::table(heading, rows)
 }
 
-/// What is in a directory: the files, then the replicas, one a line under a heading.
+/// Renders a data directory's file statistics and a table of its replicas.
 #[cfg(feature = "rocksdb")]
 pub fn inspection(inspection: &Inspection) -> String {
     let (log, state) = (&inspection.log, &inspection.state);
-    let facts = [
+    let fields = [
         ("node", inspection.node.clone().unwrap_or_else(|| "-".into())),
         ("cluster", inspection.cluster.clone().unwrap_or_else(|| "-".into())),
         ("log", format!("{} segments, {} bytes", log.segments, log.bytes)),
         ("spare segments", format!("{}, {} bytes", log.spares, log.spare_bytes)),
         ("state", format!("{} files, {} bytes", state.files, state.bytes)),
-        ("damaged replicas", inspection.damaged.len().to_string()),
+        ("corrupt replicas", inspection.damaged.len().to_string()),
         ("interrupted snapshots", inspection.interrupted.len().to_string()),
         ("findings", inspection.findings.len().to_string()),
     ];
-    let mut text: String = facts.iter().map(|(name, fact)| format!("{name:<24}{fact}\n")).collect();
+    let mut text: String =
+        fields.iter().map(|(name, value)| format!("{name:<24}{value}\n")).collect();
     let heading = [
         "GROUP",
         "REPLICA",
@@ -122,17 +135,17 @@ pub fn inspection(inspection: &Inspection) -> String {
         "BYTES",
         "REVISION",
     ];
-    let maybe = |number: Option<u64>| number.map_or_else(|| "-".into(), |n| n.to_string());
+    let or_dash = |number: Option<u64>| number.map_or_else(|| "-".into(), |n| n.to_string());
     let rows = inspection.replicas.iter().map(|replica| {
         [
             replica.group.clone(),
             replica.replica.to_string(),
-            maybe(replica.term),
-            maybe(replica.purged),
-            maybe(replica.first),
-            maybe(replica.last),
-            maybe(replica.committed),
-            maybe(replica.applied),
+            or_dash(replica.term),
+            or_dash(replica.purged),
+            or_dash(replica.first),
+            or_dash(replica.last),
+            or_dash(replica.committed),
+            or_dash(replica.applied),
             replica.entries.to_string(),
             replica.log_bytes.to_string(),
             replica.keys.to_string(),
@@ -143,7 +156,7 @@ pub fn inspection(inspection: &Inspection) -> String {
     text.push('\n');
     text.push_str(&table::table(heading, rows));
     for finding in &inspection.findings {
-        text.push_str(&format!("damage: {finding}\n"));
+        text.push_str(&format!("corruption: {finding}\n"));
     }
     text
 }
@@ -153,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_stand_in_columns() {
+    fn member_columns_are_aligned() {
         let one = MemberStatus {
             id: "00abcdef01234567".into(),
             address: "127.0.0.1:7400".into(),

@@ -6,29 +6,29 @@ use kvcore::api::{CallOptions, Client, Kind, PlannedSplit, Result, ScalingStatus
 
 use super::table;
 
-/// Splits that a table lists at most.
-const LISTED: usize = 16;
+/// The maximum number of splits in a table.
+const MAX_ROWS: usize = 16;
 
 /// The report; `None` from a node of a version that does not split.
 pub fn fetch(client: &Client, options: CallOptions) -> Result<Option<ScalingStatus>> {
     match client.scaling(options).wait() {
         Err(error) if error.kind() == Kind::Unsupported => Ok(None),
-        answer => answer.map(Some),
+        result => result.map(Some),
     }
 }
 
-fn into(halves: &[u16]) -> String {
+fn join_ids(halves: &[u16]) -> String {
     Vec::from_iter(halves.iter().map(u16::to_string)).join(", ")
 }
 
-fn rest(count: usize) -> String {
-    match count.saturating_sub(LISTED) {
+fn overflow_line(count: usize) -> String {
+    match count.saturating_sub(MAX_ROWS) {
         0 => String::new(),
         more => format!("and {more} more\n"),
     }
 }
 
-/// One line about the splits; nothing if there are none. If none is in progress, it says why.
+/// One line about the splits; nothing if there are none. If none is in progress, includes the reason.
 pub fn headline(splits: &[SplitStatus]) -> String {
     let waiting = splits.iter().filter(|split| split.stage == "waiting").count();
     let running = splits.len() - waiting;
@@ -46,7 +46,7 @@ pub fn splits(splits: &[SplitStatus]) -> String {
     if splits.is_empty() {
         return String::new();
     }
-    let rows = splits.iter().take(LISTED).map(|split| {
+    let rows = splits.iter().take(MAX_ROWS).map(|split| {
         let stage = match &split.waiting_for {
             Some(reason) => format!("waiting: {reason}"),
             None if split.stage == "copying" => {
@@ -54,9 +54,13 @@ pub fn splits(splits: &[SplitStatus]) -> String {
             }
             None => split.stage.clone(),
         };
-        [split.partition.to_string(), into(&split.into), table::bytes(split.bytes), stage]
+        [split.partition.to_string(), join_ids(&split.into), table::bytes(split.bytes), stage]
     });
-    format!("\n{}{}", table::table(["SPLIT", "INTO", "BYTES", "STAGE"], rows), rest(splits.len()))
+    format!(
+        "\n{}{}",
+        table::table(["SPLIT", "INTO", "BYTES", "STAGE"], rows),
+        overflow_line(splits.len())
+    )
 }
 
 /// The planned splits, before a blank line; nothing if there are none.
@@ -64,19 +68,19 @@ pub fn planned(splits: &[PlannedSplit]) -> String {
     if splits.is_empty() {
         return String::new();
     }
-    let rows = splits.iter().take(LISTED).map(|split| {
+    let rows = splits.iter().take(MAX_ROWS).map(|split| {
         [
             split.partition.to_string(),
-            into(&split.into),
+            join_ids(&split.into),
             table::bytes(split.bytes),
             split.reason.clone(),
         ]
     });
     let table = table::table(["SPLIT", "INTO", "BYTES", "REASON"], rows);
     format!(
-        "splits to come, which the moves below assume: {}\n\n{table}{}\n",
+        "planned splits, which the moves below assume: {}\n\n{table}{}\n",
         splits.len(),
-        rest(splits.len())
+        overflow_line(splits.len())
     )
 }
 

@@ -8,54 +8,54 @@ use kvcore::api::Result;
 
 use crate::terminal;
 
-/// What a text without a terminal is made for.
+/// The width without a terminal.
 const COLUMNS: usize = 80;
 
-/// The least and the most columns of a bar.
-const BAR: (usize, usize) = (8, 40);
+/// The minimum and maximum width of a bar.
+const BAR_WIDTH_RANGE: (usize, usize) = (8, 40);
 
-/// What fills a cell in part, by eighths from one on.
+/// Partially filled cells, from 1/8 to 7/8.
 const EIGHTHS: [char; 7] = ['▏', '▎', '▍', '▌', '▋', '▊', '▉'];
 
-/// How many columns there are: as `COLUMNS` says, or the terminal that stdout is, or 80.
+/// The output width: `$COLUMNS`, or else the width of stdout's terminal, or else 80.
 pub fn columns() -> usize {
-    let said = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
+    let configured = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
     let measured = || Term::stdout().size_checked().map(|(_rows, columns)| columns.into());
-    said.filter(|columns| *columns > 0).or_else(measured).unwrap_or(COLUMNS)
+    configured.filter(|columns| *columns > 0).or_else(measured).unwrap_or(COLUMNS)
 }
 
-/// How many columns a bar gets where `taken` of `columns` are taken.
-pub fn room(columns: usize, taken: usize) -> usize {
-    columns.saturating_sub(taken).clamp(BAR.0, BAR.1)
+/// The width of a bar if `taken` of the `columns` are in use.
+pub fn bar_width(columns: usize, taken: usize) -> usize {
+    columns.saturating_sub(taken).clamp(BAR_WIDTH_RANGE.0, BAR_WIDTH_RANGE.1)
 }
 
-/// A bar of so many columns, full at `scale`. A value that is not 0 is always to be seen. A mark stands
-/// in the column in which a bar of its value would end, so that a bar of that very value ends with it.
+/// Renders a bar that fills `columns` at `scale`. A nonzero value is always visible. The mark is drawn in the cell
+/// where a bar of its value would end.
 pub fn bar(value: u64, mark: Option<u64>, scale: u64, columns: usize) -> String {
-    let (scale, wide) = (u128::from(scale.max(1)), columns as u128);
-    let least = u128::from(value > 0);
-    let eighths = (u128::from(value) * wide * 8 / scale).max(least).min(wide * 8);
-    let end = |mark| (u128::from(mark) * wide).div_ceil(scale).max(1).min(wide);
-    let at = mark.and_then(|mark: u64| end(mark).checked_sub(1));
+    let (scale, width) = (u128::from(scale.max(1)), columns as u128);
+    let minimum = u128::from(value > 0);
+    let eighths = (u128::from(value) * width * 8 / scale).max(minimum).min(width * 8);
+    let end = |mark| (u128::from(mark) * width).div_ceil(scale).max(1).min(width);
+    let mark_column = mark.and_then(|mark: u64| end(mark).checked_sub(1));
     let cell = |column: u128| match (eighths - (column * 8).min(eighths)).min(8) {
-        _ if at == Some(column) => '│',
+        _ if mark_column == Some(column) => '│',
         0 => ' ',
         part => usize::try_from(part - 1).ok().and_then(|n| EIGHTHS.get(n)).copied().unwrap_or('█'),
     };
-    (0..wide).map(cell).collect()
+    (0..width).map(cell).collect()
 }
 
-/// A bar of what is done, on a ground that shows what there is to do.
-pub fn progress(done: u64, all: u64, columns: usize) -> String {
-    bar(done, None, all, columns).replace(' ', "░")
+/// Renders a progress bar with the remainder shaded.
+pub fn progress(done: u64, total: u64, columns: usize) -> String {
+    bar(done, None, total, columns).replace(' ', "░")
 }
 
-/// A number of bytes for people.
+/// Formats a human-readable size.
 pub fn bytes(bytes: u64) -> String {
     ByteSize::b(bytes).display().iec().to_string()
 }
 
-/// Rows under a heading, each column as wide as it must be.
+/// Renders a table, with each column sized to its contents.
 pub fn table<const N: usize>(
     heading: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
@@ -83,12 +83,12 @@ pub fn lines<const N: usize>(
     })
 }
 
-/// A text and as many blanks as it lacks columns.
+/// Pads text with spaces to a display width.
 pub fn pad(text: &str, columns: usize) -> String {
     pad_str(text, columns, Alignment::Left, None).into_owned()
 }
 
-/// The part of a terminal below the command line: what is drawn on it takes the place of what was.
+/// A terminal region that is redrawn in place.
 pub struct Screen {
     terminal: Term,
     /// Lines drawn last.
@@ -96,18 +96,17 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// The one that stdout is, if it is a terminal.
+    /// `None` unless stdout is a terminal.
     pub fn stdout() -> Option<Screen> {
         let terminal = Term::buffered_stdout();
         terminal.is_term().then_some(Screen { terminal, lines: 0 })
     }
 
-    /// Draws a text in the place of the one before. What does not fit is left out: a line that the
-    /// terminal wraps or scrolls away could not be drawn over.
+    /// Replaces the previous text. Clips it to the terminal, since wrapped or scrolled lines cannot be overwritten.
     ///
     /// # Errors
     /// `Internal` if the terminal is gone.
-    pub fn draw(&mut self, text: &str) -> Result<()> {
+    pub fn redraw(&mut self, text: &str) -> Result<()> {
         let (rows, columns) = self.terminal.size();
         let text = terminal::text(text.as_bytes());
         let shown: Vec<_> = text
@@ -130,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_grows_by_eighths_and_is_never_empty_for_something() {
+    fn a_bar_grows_by_eighths_and_shows_any_nonzero_value() {
         let drawn = [0, 1, 4, 8, 9, 12, 16, 99].map(|value| bar(value, None, 16, 2));
         assert_eq!(drawn, ["  ", "▏ ", "▌ ", "█ ", "█▏", "█▌", "██", "██"]);
         assert_eq!(bar(1, None, u64::MAX, 3), "▏  ");
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_met_missed_or_passed() {
+    fn the_mark_is_drawn_at_its_value() {
         let drawn = [4, 6, 8, 10].map(|value| bar(value, Some(8), 10, 10));
         assert_eq!(drawn, ["████   │  ", "██████ │  ", "███████│  ", "███████│██"]);
         assert_eq!(bar(0, Some(0), 10, 4), "│   ");
@@ -148,19 +147,19 @@ mod tests {
     }
 
     #[test]
-    fn progress_shows_what_is_left() {
+    fn progress_shades_the_remainder() {
         assert_eq!(progress(3, 8, 8), "███░░░░░");
         assert_eq!(progress(0, 0, 4), "░░░░");
     }
 
     #[test]
-    fn a_bar_takes_what_is_left_within_reason() {
-        assert_eq!([room(80, 75), room(80, 60), room(300, 60)], [8, 20, 40]);
-        assert_eq!(room(10, 60), 8);
+    fn bar_width_is_clamped() {
+        assert_eq!([bar_width(80, 75), bar_width(80, 60), bar_width(300, 60)], [8, 20, 40]);
+        assert_eq!(bar_width(10, 60), 8);
     }
 
     #[test]
-    fn columns_are_counted_as_terminals_count_them() {
+    fn columns_use_display_width() {
         let rows = [["北京".to_owned(), "1".to_owned()], ["rack-1".to_owned(), String::new()]];
         assert_eq!(table(["ZONE", "N"], rows), "ZONE    N\n北京    1\nrack-1\n");
     }

@@ -21,7 +21,16 @@ fn a_dry_run_shortens_long_values_and_leaves_a_checkpoint_alone() {
 }
 
 #[test]
-fn the_help_calls_a_time_a_duration() {
+fn the_top_level_help_is_grouped() {
+    for argument in ["-h", "--help", "help"] {
+        let output = Command::new(env!("CARGO_BIN_EXE_distkv")).arg(argument).output().unwrap();
+        let help = String::from_utf8(output.stdout).unwrap();
+        assert!(help.contains("\nGetting started:\n  serve  "), "{help}");
+    }
+}
+
+#[test]
+fn duration_flags_have_the_value_name_duration() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_distkv"));
     let help =
         String::from_utf8(command.args(["lock", "--help"]).output().unwrap().stdout).unwrap();

@@ -50,8 +50,8 @@ impl Client {
     pub fn access_list(&self, options: CallOptions) -> Op<AccessList> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
-            let answer = client.ask_upgraded(message::ListAccess {}.into(), timeout).await?;
-            node::parse(&message::AccessListed::try_from(answer)?.json)
+            let response = client.request_upgraded(message::ListAccess {}.into(), timeout).await?;
+            node::parse(&message::AccessListed::try_from(response)?.json)
         })
     }
 
@@ -65,7 +65,7 @@ impl Client {
         self.start(move |client| async move {
             let json = serde_json::to_vec(&change)
                 .map_err(|error| Error::internal("cannot encode the change").because(error))?;
-            client.ask_upgraded(message::ChangeAccess { json: json.into() }.into(), timeout).await?;
+            client.request_upgraded(message::ChangeAccess { json: json.into() }.into(), timeout).await?;
             if matches!(&change, AccessChange::GrantPrefix { prefix, .. } if Misuse::is_glob(prefix))
             {
                 Misuse::GlobInGrant.warn_async().await;

@@ -8,7 +8,6 @@ use futures::FutureExt;
 
 use crate::api::client::Client;
 use crate::api::config::input::make_absolute;
-use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
 use crate::api::process::{fork, system};
@@ -21,7 +20,7 @@ use crate::node;
 use crate::types::{Error, Kind, Result};
 
 /// How long a cancelled restore may take to stop and clean up.
-const CLEANUP: std::time::Duration = std::time::Duration::from_secs(600);
+const CLEANUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 
 impl Client {
     /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the start.
@@ -43,8 +42,7 @@ impl Client {
         if let Destination::File(path) = &mut destination {
             make_absolute(path);
         }
-        let timeout =
-            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| {
             async move { client.backup(destination, options, timeout).await }.boxed()
         })
@@ -59,8 +57,7 @@ impl Client {
     /// `PermissionDenied` unless the caller is an administrator; `Unsupported` below feature level 5; as [`put`](Client::put).
     pub fn restore(&self, mut path: PathBuf, options: RestoreOptions) -> Op<BackupInfo> {
         make_absolute(&mut path);
-        let timeout =
-            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| async move { client.restore(path, options, timeout).await }.boxed())
     }
 
@@ -80,8 +77,7 @@ impl Client {
         options: PrefixRestoreOptions,
     ) -> Op<RestoredPrefix> {
         make_absolute(&mut path);
-        let timeout =
-            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| {
             async move { client.restore_prefix(path, prefix, options, timeout).await }.boxed()
         })
@@ -105,7 +101,7 @@ pub fn verify_backup(source: impl Into<Source>, progress: Option<OnProgress>) ->
     let verify: Work = Box::new(|source, proceed| {
         Ok(Reader::open(source)?.read_all(&mut |_, read| proceed(read))?.0)
     });
-    offline(source.into(), progress, verify)
+    run_offline(source.into(), progress, verify)
 }
 
 /// Restores a backup into a data directory. A node started on it is the first of a new cluster, which others join. On
@@ -119,17 +115,17 @@ pub fn restore(
     options: RestoreOptions,
 ) -> Op<BackupInfo> {
     make_absolute(&mut data_dir);
-    fork::watch();
+    fork::install_handlers();
     if let Err(error) =
-        crate::api::node::prepare_storage(&data_dir).and_then(|()| fork::has_engine())
+        crate::api::node::prepare_storage(&data_dir).and_then(|()| fork::register_engine())
     {
         return Op::ready(Err(error));
     }
     let progress = options.progress.clone();
     let restore: Work = Box::new(move |source, proceed| {
-        node::restore(source, &data_dir, &options, &system::seam(), proceed)
+        node::restore(source, &data_dir, &options, &system::environment(), proceed)
     });
-    offline(source.into(), progress, restore)
+    run_offline(source.into(), progress, restore)
 }
 
 /// Locks and reads the data directories of the stopped survivors of a cluster, without changing them. The result reports
@@ -141,14 +137,14 @@ pub fn restore(
 #[cfg(feature = "rocksdb")]
 pub fn salvage(data_dirs: &[PathBuf]) -> Result<node::Salvage> {
     let data_dirs: Vec<_> = data_dirs.iter().map(|dir| crate::api::resolve_path(dir)).collect();
-    node::Salvage::open(&data_dirs, system::seam().clock.wall_ms())
+    node::Salvage::open(&data_dirs, system::environment().clock.wall_ms())
 }
 
 /// Reads a backup. It reports its progress, and stops if that returns an error.
 type Work = Box<dyn FnOnce(Source, &dyn Fn(Progress) -> Result<()>) -> Result<BackupInfo> + Send>;
 
-/// Runs blocking work on a thread of its own. The operation completes only when that thread has ended.
-fn offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<BackupInfo> {
+/// Runs blocking work on a dedicated thread. The operation completes only after that thread has exited.
+fn run_offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<BackupInfo> {
     if let Source::File(path) = &mut source {
         make_absolute(path);
     }
@@ -157,19 +153,19 @@ fn offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<B
         Err(error) => return Op::ready(Err(error)),
     };
     let run = async move {
-        let wanted = Arc::new(());
-        let still_wanted = Arc::downgrade(&wanted);
+        let alive = Arc::new(());
+        let weak_alive = Arc::downgrade(&alive);
         let proceed = move |read| {
             progress.iter().for_each(|report| report(read));
-            still_wanted
+            weak_alive
                 .upgrade()
                 .map(drop)
                 .ok_or_else(|| Error::new(Kind::Cancelled, "the operation was cancelled"))
         };
         crate::raft::blocking(move || work(source, &proceed)).await
     };
-    Op::spawn_settled(&runtime.handle().clone(), run.boxed(), move |result| {
-        runtime.end(CLEANUP);
+    Op::spawn_with_finalizer(&runtime.handle().clone(), run.boxed(), move |result| {
+        runtime.shutdown(CLEANUP_TIMEOUT);
         result
     })
 }

@@ -1,14 +1,12 @@
 //! Cluster administration methods of `Client`: status, membership, rebalancing and upgrades.
 
-use std::time::Duration;
-
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::node::{
     self, HealthReport, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus,
 };
-use crate::rpc::message::{self, manage, reply, request};
+use crate::rpc::message::{self, manage};
 use crate::types::config::{Rescale, Retune, Tuning, weight_milli};
 use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
@@ -23,8 +21,9 @@ impl Client {
         }
         let timeout = self.default_timeout();
         self.start(move |client| async move {
-            let answer = client.ask_endpoint(message::Describe::default().into(), timeout).await?;
-            Ok(node::parse::<Report>(&message::Described::try_from(answer)?.json)?.status)
+            let response =
+                client.call_endpoint(message::Describe::default().into(), timeout).await?;
+            Ok(node::parse::<Report>(&message::Described::try_from(response)?.json)?.status)
         })
     }
 
@@ -59,10 +58,10 @@ impl Client {
         without: Vec<NodeId>,
         options: CallOptions,
     ) -> Op<Plan> {
-        self.planned(with, without, None, &options, |planned, _| node::parse(&planned.json))
+        self.request_plan(with, without, None, &options, |planned, _| node::parse(&planned.json))
     }
 
-    pub(in crate::api) fn planned<T: Send + 'static>(
+    pub(in crate::api) fn request_plan<T: Send + 'static>(
         &self,
         with: Vec<Newcomer>,
         without: Vec<NodeId>,
@@ -71,18 +70,15 @@ impl Client {
         parse: fn(message::Planned, bool) -> Result<T>,
     ) -> Op<T> {
         let timeout = self.timeout(options);
-        let newcomer = |one: Newcomer| {
-            let weight_milli = weight_milli(one.weight)?;
-            Ok(message::Newcomer { weight_milli, zone: one.zone.unwrap_or_default() })
+        let newcomer = |member: Newcomer| {
+            let weight_milli = weight_milli(member.weight)?;
+            Ok(message::Newcomer { weight_milli, zone: member.zone.unwrap_or_default() })
         };
         let with: Result<Vec<_>> = with.into_iter().map(newcomer).collect();
         let without = without.into_iter().map(|node| node.0).collect();
         self.start(move |client| async move {
-            let question = message::Plan { with: with?, without, rescale: change.map(Into::into) };
-            match client.ask(question.into(), timeout).await? {
-                reply::Body::Planned(planned) => parse(planned, change.is_some()),
-                _ => Err(unexpected()),
-            }
+            let request = message::Plan { with: with?, without, rescale: change.map(Into::into) };
+            parse(client.request(request.into(), timeout).await?.try_into()?, change.is_some())
         })
     }
 
@@ -129,7 +125,6 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` naming a setting out of range; as [`leave`](Client::leave).
     pub fn tune(&self, change: Retune, options: CallOptions) -> Op<Tuning> {
-        let timeout = self.timeout(&options);
         let tune = message::Tune {
             moves_per_node: change.moves_per_node,
             move_rate: change.move_rate,
@@ -137,14 +132,7 @@ impl Client {
             dead_node_timeout_ms: change.dead_node_timeout_ms,
             max_dead_milli: change.max_dead_milli,
         };
-        let action = manage::Action::Tune(tune);
-        self.start(move |client| async move {
-            let manage = message::Manage { action: Some(action) };
-            match client.ask(manage.into(), timeout).await? {
-                reply::Body::Managed(managed) => node::parse(&managed.tuning),
-                _ => Err(unexpected()),
-            }
-        })
+        self.manage_with(manage::Action::Tune(tune), &options, |reply| node::parse(&reply.tuning))
     }
 
     /// Returns the cluster's problems, one sentence each. Empty if every member responds and every replica is up to
@@ -161,7 +149,9 @@ impl Client {
     /// # Errors
     /// `Unavailable` with the problems that [`health`](Client::health) finds; as [`ring`](Client::ring).
     pub fn require_healthy(&self, options: CallOptions) -> Op<()> {
-        self.check(None, &options, |checked| passed(&checked, "the cluster is not healthy"))
+        self.check(None, &options, |checked| {
+            require_no_problems(&checked, "the cluster is not healthy")
+        })
     }
 
     /// As [`health`](Client::health), with warnings, the clock skew and the age of the last backup.
@@ -195,19 +185,22 @@ impl Client {
     /// # Errors
     /// `Unavailable` with the reasons that [`ok_to_stop`](Client::ok_to_stop) finds; `NotFound`; as [`ring`](Client::ring).
     pub fn require_ok_to_stop(&self, node: NodeId, options: CallOptions) -> Op<()> {
-        self.check(Some(node.0), &options, |checked| passed(&checked, "the node must not stop now"))
+        self.check(Some(node.0), &options, |checked| {
+            require_no_problems(&checked, "the node must not stop now")
+        })
     }
 
     fn check<T: Send + 'static>(
         &self,
         without: Option<u64>,
         options: &CallOptions,
-        choose: fn(message::Checked) -> Result<T>,
+        extract: fn(message::Checked) -> Result<T>,
     ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
-            let answer = client.ask_upgraded(message::Check { without }.into(), timeout).await?;
-            message::Checked::try_from(answer).and_then(choose)
+            let response =
+                client.request_upgraded(message::Check { without }.into(), timeout).await?;
+            message::Checked::try_from(response).and_then(extract)
         })
     }
 
@@ -232,48 +225,49 @@ impl Client {
         &self,
         finalize: bool,
         options: &CallOptions,
-        choose: fn(UpgradeStatus) -> T,
+        extract: fn(UpgradeStatus) -> T,
     ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
-            let answer = client.ask_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
-            let status: UpgradeStatus = node::parse(&message::Upgraded::try_from(answer)?.json)?;
+            let response =
+                client.request_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
+            let status: UpgradeStatus = node::parse(&message::Upgraded::try_from(response)?.json)?;
             if finalize {
                 status.check_finalized()?;
             }
-            Ok(choose(status))
+            Ok(extract(status))
         })
     }
 
     pub(in crate::api) fn manage(&self, action: manage::Action, options: &CallOptions) -> Op<()> {
+        self.manage_with(action, options, |_| Ok(()))
+    }
+
+    pub(super) fn manage_with<T: Send + 'static>(
+        &self,
+        action: manage::Action,
+        options: &CallOptions,
+        extract: fn(message::Managed) -> Result<T>,
+    ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
             let manage = message::Manage { action: Some(action) };
-            match client.ask(manage.into(), timeout).await? {
-                reply::Body::Managed(_) => Ok(()),
-                _ => Err(unexpected()),
-            }
+            extract(client.request(manage.into(), timeout).await?.try_into()?)
         })
     }
 
-    fn report<T: Send + 'static>(&self, ring: bool, choose: fn(Report) -> Result<T>) -> Op<T> {
-        let timeout: Duration = self.timeout(&CallOptions::default());
+    fn report<T: Send + 'static>(&self, ring: bool, extract: fn(Report) -> Result<T>) -> Op<T> {
+        let timeout = self.default_timeout();
         self.start(move |client| async move {
-            let question = request::Body::from(message::Describe { ring, scaling: false });
-            match client.ask(question, timeout).await? {
-                reply::Body::Described(described) => choose(node::parse(&described.json)?),
-                _ => Err(unexpected()),
-            }
+            let request = message::Describe { ring, scaling: false };
+            let response = client.request(request.into(), timeout).await?;
+            extract(node::parse(&message::Described::try_from(response)?.json)?)
         })
     }
-}
-
-fn unexpected() -> Error {
-    Error::internal("unexpected response type for an admin request")
 }
 
 /// Turns the problems of a check into an error.
-fn passed(checked: &message::Checked, failure: &str) -> Result<()> {
+fn require_no_problems(checked: &message::Checked, failure: &str) -> Result<()> {
     match checked.problems.is_empty() {
         true => Ok(()),
         false => Err(Error::new(Kind::Unavailable, failure).because(checked.problems.join("; "))),

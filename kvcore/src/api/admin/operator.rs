@@ -1,4 +1,4 @@
-//! The methods of `Client` with which an operator finds and stops the cause of an incident.
+//! `Client` methods for diagnosing and mitigating incidents.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::types::expiry::{Fence, LeaseId};
 
 impl Client {
     /// Keys and bytes under a prefix, by sub-prefix up to the next `separator`. Large amounts are estimated. Like the
-    /// other reports, it has up to `limit` rows and at most 1,000, and says if it is incomplete.
+    /// other reports, it has up to `limit` rows and at most 1,000, and indicates whether it is incomplete.
     ///
     /// # Errors
     /// `PermissionDenied` without the admin role; as [`ring`](Client::ring).
@@ -30,10 +30,8 @@ impl Client {
         limit: u32,
         options: CallOptions,
     ) -> Op<Usage> {
-        self.operate(
-            Action::Usage(message::MeasureUsage { prefix, separator: separator.into(), limit }),
-            &options,
-        )
+        let request = message::MeasureUsage { prefix, separator: separator.into(), limit };
+        self.operate(Action::Usage(request), &options)
     }
 
     /// Samples the operations on all nodes for a period of 0.1 to 60 s, which is added to the timeout.
@@ -42,7 +40,7 @@ impl Client {
     /// `InvalidArgument`; as [`usage`](Client::usage).
     pub fn top(&self, period: Duration, limit: u32, options: CallOptions) -> Op<Top> {
         let duration_ms = u32::try_from(convert::millis(period)).unwrap_or(u32::MAX);
-        // Members get only a part of the time.
+        // The requests to members get only part of the timeout.
         let timeout =
             Some(self.timeout(&options).saturating_add(period.saturating_add(period / 4)));
         self.operate(
@@ -80,10 +78,8 @@ impl Client {
     /// # Errors
     /// `TooLarge`; as [`usage`](Client::usage).
     pub fn revoke_leases(&self, leases: &[LeaseId], options: CallOptions) -> Op<u64> {
-        self.operate(
-            Action::RevokeLeases(message::LeaseIds { ids: leases.iter().map(|id| id.0).collect() }),
-            &options,
-        )
+        let ids = leases.iter().map(|id| id.0).collect();
+        self.operate(Action::RevokeLeases(message::LeaseIds { ids }), &options)
     }
 
     /// The held locks and elections whose names have a prefix.
@@ -99,10 +95,8 @@ impl Client {
     /// # Errors
     /// `InvalidArgument`; as [`usage`](Client::usage).
     pub fn break_lock(&self, fence: Fence, options: CallOptions) -> Op<bool> {
-        self.operate(
-            Action::BreakLock(message::BreakLock { key: fence.key, token: fence.token }),
-            &options,
-        )
+        let Fence { key, token } = fence;
+        self.operate(Action::BreakLock(message::BreakLock { key, token }), &options)
     }
 
     /// Starts a compaction of a node's state, unless one is running. It frees the space of deleted and overwritten
@@ -140,10 +134,8 @@ impl Client {
         per_second: Option<u32>,
         options: CallOptions,
     ) -> Op<()> {
-        self.operate(
-            Action::RateQuota(message::SetRateQuota { user: user.into(), per_second }),
-            &options,
-        )
+        let request = message::SetRateQuota { user: user.into(), per_second };
+        self.operate(Action::RateQuota(request), &options)
     }
 
     /// Limits the bytes of the keys and values with a prefix, or removes the limit. Beyond it, puts get `TooLarge`.

@@ -20,10 +20,10 @@ impl Client {
     pub fn scaling(&self, options: CallOptions) -> Op<ScalingStatus> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
-            let question = message::Describe { scaling: true, ..Default::default() };
+            let request = message::Describe { scaling: true, ..Default::default() };
             let described =
-                message::Described::try_from(client.ask(question.into(), timeout).await?)?;
-            node::parse(upgraded(&described.scaling)?)
+                message::Described::try_from(client.request(request.into(), timeout).await?)?;
+            node::parse(require_field(&described.scaling)?)
         })
     }
 
@@ -33,15 +33,11 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` naming a setting out of range, or for a lower factor while a node is down; `Unsupported` below feature level 6; as [`leave`](Client::leave).
     pub fn rescale(&self, change: Rescale, options: CallOptions) -> Op<Scaling> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            let manage = message::Manage { action: Some(manage::Action::Rescale(change.into())) };
-            let managed = message::Managed::try_from(client.ask(manage.into(), timeout).await?)?;
-            node::parse(upgraded(&managed.scaling)?)
-        })
+        let action = manage::Action::Rescale(change.into());
+        self.manage_with(action, &options, |reply| node::parse(require_field(&reply.scaling)?))
     }
 
-    /// Asks for a partition to be split in two. Completes when the request is committed; [`scaling`](Client::scaling) shows
+    /// Requests a split of a partition. Completes when the request is committed; [`scaling`](Client::scaling) shows
     /// progress. A partition that has split already is left as it is. Partitions cannot be merged again.
     ///
     /// # Errors
@@ -64,10 +60,10 @@ impl Client {
         options: CallOptions,
     ) -> Op<ScalingPlan> {
         let change = Some(change).filter(|change| *change != Rescale::default());
-        self.planned(with, without, change, &options, |planned, changed| {
+        self.request_plan(with, without, change, &options, |planned, changed| {
             let splits = match planned.splits.is_empty() && !changed {
                 true => Vec::new(),
-                false => node::parse(upgraded(&planned.splits)?)?,
+                false => node::parse(require_field(&planned.splits)?)?,
             };
             Ok(ScalingPlan { plan: node::parse(&planned.json)?, splits })
         })
@@ -100,8 +96,8 @@ impl Client {
     }
 }
 
-/// A part of an answer that older versions leave empty.
-fn upgraded(json: &[u8]) -> Result<&[u8]> {
+/// Rejects a response field that an older node left empty.
+fn require_field(json: &[u8]) -> Result<&[u8]> {
     match json.is_empty() {
         true => Err(Error::new(Kind::Unsupported, "the node does not support splits; upgrade it")),
         false => Ok(json),

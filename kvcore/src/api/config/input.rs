@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::types::config::check_address;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// Makes a path absolute. A first component `~` means the home directory, unless the literal path names a file or a
 /// directory that is not empty.
@@ -48,12 +48,11 @@ pub(in crate::api) fn endpoint(text: &str, tls: bool) -> Result<String> {
     let text = text.trim();
     // The rest may be a token or a password.
     if text.contains(['?', '@', '=', '#']) {
-        return Err(Error::new(
-            Kind::InvalidArgument,
+        return Err(Error::invalid_argument(
             "address does not parse: it has settings or credentials; use HOST:PORT, or for a client distkv://HOST:PORT?NAME=VALUE",
         ));
     }
-    let refused = |cause: &str| Error::new(Kind::InvalidArgument, cause).with("address", text);
+    let refused = |cause: &str| Error::invalid_argument(cause).with("address", text);
     let address = match text.split_once("://") {
         None => text,
         Some((scheme, rest)) => match (scheme.to_ascii_lowercase().as_str(), tls) {

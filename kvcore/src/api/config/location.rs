@@ -1,4 +1,4 @@
-//! Parses the string that tells a client where its store is.
+//! Parses a store location: a list of endpoints, a directory or a `distkv://` URL.
 //!
 //! A location may contain a token, and after a typing error it may be anywhere in it. Errors therefore quote no value.
 
@@ -10,7 +10,7 @@ use super::input::resolve_path;
 use super::settings::{Setting, SettingScope, SettingValue, Settings};
 use crate::node::SharedFile;
 use crate::types::config::check_address;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 const SCHEME: &str = "distkv://";
 
@@ -19,12 +19,12 @@ const SCHEME: &str = "distkv://";
 /// - `HOST:PORT,HOST:PORT`, or `distkv://HOST:PORT,HOST:PORT?NAME=VALUE&NAME=VALUE` with client settings;
 /// - a directory that starts with `/`, `./`, `../` or `~/`, or `distkv:///DIRECTORY?NAME=VALUE` with node settings too.
 pub struct Location {
-    pub(in crate::api) place: Place,
+    pub(in crate::api) address: Address,
     settings: Vec<(&'static str, SettingValue)>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(in crate::api) enum Place {
+pub(in crate::api) enum Address {
     /// Not yet validated, because that depends on the TLS settings.
     Endpoints(String),
     Directory(PathBuf),
@@ -37,20 +37,20 @@ impl Location {
     /// `InvalidArgument` naming the cause. Addresses are validated when a client connects.
     pub fn parse(text: &str) -> Result<Location> {
         let text = text.trim();
-        if let Some(rest) = after_scheme(text) {
+        if let Some(rest) = strip_scheme(text) {
             return parse_url(rest);
         }
-        check_place(text)?;
-        let place = match is_directory(text) {
+        check_unambiguous(text)?;
+        let address = match is_directory(text) {
             true if text.contains('?') => {
                 return Err(malformed(
                     "a plain directory takes no settings; use distkv:///DIRECTORY?NAME=VALUE",
                 ));
             }
-            true => Place::Directory(text.into()),
-            false => Place::Endpoints(text.into()),
+            true => Address::Directory(text.into()),
+            false => Address::Endpoints(text.into()),
         };
-        Ok(Location { place, settings: Vec::new() })
+        Ok(Location { address, settings: Vec::new() })
     }
 
     /// Whether this is a directory that does not exist, or was never opened as a shared store. Blocks on the file system.
@@ -59,9 +59,9 @@ impl Location {
     }
 
     fn directory(&self) -> Option<&Path> {
-        match &self.place {
-            Place::Directory(directory) => Some(directory),
-            Place::Endpoints(_) => None,
+        match &self.address {
+            Address::Directory(directory) => Some(directory),
+            Address::Endpoints(_) => None,
         }
     }
 
@@ -72,8 +72,8 @@ impl Location {
     }
 }
 
-/// What follows `distkv://`, if the text is such a URL.
-pub(in crate::api) fn after_scheme(text: &str) -> Option<&str> {
+/// Strips `distkv://`, if the text is such a URL.
+pub(in crate::api) fn strip_scheme(text: &str) -> Option<&str> {
     let (scheme, rest) = text.split_at_checked(SCHEME.len())?;
     scheme.eq_ignore_ascii_case(SCHEME).then_some(rest)
 }
@@ -96,9 +96,9 @@ fn check_no_token(text: &str) -> Result<()> {
 }
 
 /// Refuses mistakes that would create a local store in place of the intended one.
-fn check_place(text: &str) -> Result<()> {
+fn check_unambiguous(text: &str) -> Result<()> {
     check_no_token(text)?;
-    // A path library makes one slash of the two, and Python sends a path percent-encoded.
+    // Path libraries collapse the double slash, and Python sends a path percent-encoded.
     if is_directory(text) && ["/distkv:/", "/distkv%3A/"].iter().any(|url| text.contains(url)) {
         return Err(malformed(
             "a distkv:// URL was joined to a directory; pass it as text, not as a path",
@@ -120,41 +120,41 @@ fn parse_url(rest: &str) -> Result<Location> {
     if rest.contains('#') {
         return Err(malformed("it contains `#`; write that as %23"));
     }
-    let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
-    check_place(place)?;
-    let place = parse_place(place)?;
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    check_unambiguous(address)?;
+    let address = parse_address(address)?;
     let mut settings = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = parse_setting(&place, pair)?;
+        let (name, value) = parse_setting(&address, pair)?;
         if settings.iter().any(|(earlier, _)| *earlier == name) {
             return Err(malformed("a setting is given twice").with("setting", name));
         }
         settings.push((name, value));
     }
-    Ok(Location { place, settings })
+    Ok(Location { address, settings })
 }
 
-fn parse_place(text: &str) -> Result<Place> {
+fn parse_address(text: &str) -> Result<Address> {
     let endpoints = text.strip_suffix('/').unwrap_or(text);
     Err(malformed(if text.contains('=') {
         "settings must follow a `?`; write any other `=` as %3D"
     } else if endpoints.is_empty() {
         "it names no store; use distkv://HOST:PORT or distkv:///DIRECTORY"
     } else if is_directory(text) {
-        return Ok(Place::Directory(decode(text)?.into()));
+        return Ok(Address::Directory(decode(text)?.into()));
     } else if endpoints.contains('@') {
         "it takes no user or password before the host; use ?token=TOKEN"
     } else if endpoints.contains('/') {
         "a cluster has no path or database number; use distkv://HOST:PORT, or distkv:///DIRECTORY with three slashes"
     } else {
-        return Ok(Place::Endpoints(endpoints.into()));
+        return Ok(Address::Endpoints(endpoints.into()));
     }))
 }
 
-fn parse_setting(place: &Place, pair: &str) -> Result<(&'static str, SettingValue)> {
-    let (scope, excluded): (_, &[&str]) = match place {
-        Place::Endpoints(_) => (SettingScope::Client, &[]),
-        Place::Directory(_) => (SettingScope::Both, &["data_dir", "token"]),
+fn parse_setting(address: &Address, pair: &str) -> Result<(&'static str, SettingValue)> {
+    let (scope, excluded): (_, &[&str]) = match address {
+        Address::Endpoints(_) => (SettingScope::Client, &[]),
+        Address::Directory(_) => (SettingScope::Both, &["data_dir", "token"]),
     };
     let known = || Setting::all(scope).filter(|row| !excluded.contains(&row.name));
     let (name, value) =
@@ -192,7 +192,7 @@ fn decode(text: &str) -> Result<String> {
 }
 
 fn malformed(cause: &str) -> Error {
-    Error::new(Kind::InvalidArgument, format!("malformed location: {cause}"))
+    Error::invalid_argument(format!("malformed location: {cause}"))
 }
 
 #[cfg(test)]

@@ -2,12 +2,13 @@ use std::time::Duration;
 
 use super::*;
 use crate::api::{Client, ClientOptions};
+use crate::types::Kind;
 
 #[test]
 fn a_location_is_a_directory_or_endpoints() {
-    let directory = |path: &str| Place::Directory(path.into());
-    let endpoints = |list: &str| Place::Endpoints(list.into());
-    for (text, place) in [
+    let directory = |path: &str| Address::Directory(path.into());
+    let endpoints = |list: &str| Address::Endpoints(list.into());
+    for (text, address) in [
         ("a:1,b:2", endpoints("a:1,b:2")),
         ("data", endpoints("data")),
         (" DistKV://a:1,[::1]:2/?\n", endpoints("a:1,[::1]:2")),
@@ -16,12 +17,12 @@ fn a_location_is_a_directory_or_endpoints() {
         ("distkv:///var/a%20b%3F", directory("/var/a b?")),
         ("distkv://./data", directory("./data")),
     ] {
-        assert_eq!(Location::parse(text).unwrap().place, place, "{text}");
+        assert_eq!(Location::parse(text).unwrap().address, address, "{text}");
     }
 }
 
 #[test]
-fn its_settings_override_the_given_ones() {
+fn url_settings_override_the_given_ones() {
     let mut settings = Settings::default();
     settings.set("timeout", "9").unwrap();
     settings.set("tls_key", "key").unwrap();

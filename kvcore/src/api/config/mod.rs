@@ -1,6 +1,6 @@
 //! Options, as structs and by name.
 //!
-//! - `options` are those of clients, calls and scans.
+//! - `options` defines the options of clients, calls and scans.
 //! - `settings` sets an option by its name in `settings_table`.
 //! - `input` parses paths, durations and endpoints, and `location` the argument of `connect`.
 

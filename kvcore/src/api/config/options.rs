@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::client::{Query, key_range};
-use crate::types::{Consistency, Error, Freshness, Kind, Limits, Result, Revision};
+use crate::types::{Consistency, Error, Freshness, Limits, Result, Revision};
 
 /// Which replica serves a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,37 +34,28 @@ pub struct CallOptions {
 }
 
 impl CallOptions {
-    /// How fresh a read must be, and who may answer it.
     pub(in crate::api) fn freshness(&self) -> Freshness {
         Freshness { consistency: self.consistency, nearest: self.prefer == Prefer::Nearest }
     }
 
-    /// Checks that nothing is asked of the revision of a key, where there are many keys.
-    ///
-    /// # Errors
-    /// `InvalidArgument`.
+    /// Rejects write conditions, which multi-key calls do not support.
     pub(in crate::api) fn unconditional(&self) -> Result<()> {
         match self.condition()? {
             None => Ok(()),
-            Some(_) => Err(Error::new(
-                Kind::InvalidArgument,
+            Some(_) => Err(Error::invalid_argument(
                 "multi-key calls do not support conditions (if_revision, if_absent)",
             )),
         }
     }
 
-    /// The revision that the key must have, if any must.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if it must be absent and have a revision.
+    /// The required revision, if any. Fails if `if_absent` contradicts `if_revision`.
     pub(in crate::api) fn condition(&self) -> Result<Option<Revision>> {
         match (self.if_absent, self.if_revision) {
-            (true, Some(revision)) if revision != 0 => Err(Error::new(
-                Kind::InvalidArgument,
-                "if_absent conflicts with a nonzero if_revision",
-            )
-            .with("if_revision", revision)
-            .with("if_absent", true)),
+            (true, Some(revision)) if revision != 0 => {
+                Err(Error::invalid_argument("if_absent conflicts with a nonzero if_revision")
+                    .with("if_revision", revision)
+                    .with("if_absent", true))
+            }
             (true, _) => Ok(Some(0)),
             (false, condition) => Ok(condition),
         }
@@ -95,7 +86,7 @@ pub struct ScanOptions {
 }
 
 impl ScanOptions {
-    /// What is to be looked for.
+    /// Builds the query, with `timeout` as the default.
     pub(in crate::api) fn query(self, timeout: Duration) -> Query {
         let (start, end) =
             key_range(self.prefix.unwrap_or_default(), self.start.unwrap_or_default(), self.end);

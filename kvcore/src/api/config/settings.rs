@@ -12,10 +12,8 @@ use bytesize::ByteSize;
 use super::input::parse_duration;
 use super::options::ClientOptions;
 use super::settings_table::TABLE;
-use crate::api::client::Client;
-use crate::api::execution::op::Op;
 use crate::types::config::{Credentials, NodeOptions, Timers};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// What a setting applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -160,7 +158,7 @@ impl Setting {
     pub fn find(scope: SettingScope, name: &str) -> Result<&'static Setting> {
         Setting::all(scope).find(|row| row.name == name).ok_or_else(|| {
             let known: Vec<_> = Setting::all(scope).map(|row| row.name).collect();
-            Error::new(Kind::InvalidArgument, "unknown setting")
+            Error::invalid_argument("unknown setting")
                 .with("setting", name)
                 .with("known", known.join(", "))
         })
@@ -209,7 +207,7 @@ impl Setting {
     }
 
     fn invalid(&self) -> Error {
-        Error::new(Kind::InvalidArgument, "invalid value for setting")
+        Error::invalid_argument("invalid value for setting")
             .with("setting", self.name)
             .with("expected", self.expected())
     }
@@ -223,8 +221,8 @@ pub struct Settings {
     pub(in crate::api) client: ClientOptions,
     /// The TLS files apply to nodes too.
     pub(in crate::api) credentials: Credentials,
-    /// Whether the program has said who may connect, by `listen` or `same_user_only`.
-    pub(in crate::api) audience_chosen: bool,
+    /// Whether `listen` or `same_user_only` was set explicitly.
+    pub(in crate::api) access_is_explicit: bool,
     pub(in crate::api) heartbeat_interval: Option<Duration>,
     pub(in crate::api) election_timeout: Option<Duration>,
 }
@@ -242,7 +240,7 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: impl Into<SettingValue>) -> Result<()> {
         let setting = Setting::find(self.scope, name)?;
         let out_of_range = |value: i128| {
-            Error::new(Kind::InvalidArgument, "setting out of range")
+            Error::invalid_argument("setting out of range")
                 .with("setting", name)
                 .with("value", value)
         };
@@ -303,30 +301,15 @@ impl Settings {
     /// As [`node_config`](Settings::node_config).
     pub fn store_config(&self) -> Result<NodeOptions> {
         let mut options = self.node_config()?;
-        options.same_user_only |= !self.audience_chosen;
+        options.same_user_only |= !self.access_is_explicit;
         Ok(options)
-    }
-
-    /// Opens `data_dir` as a shared store, with the configuration of [`store_config`](Settings::store_config).
-    ///
-    /// # Errors
-    /// As [`Client::open_shared`].
-    pub fn open_shared(&self) -> Op<Client> {
-        self.store_config().map_or_else(|error| Op::ready(Err(error)), Client::open_shared)
-    }
-
-    /// Connects a client with these settings.
-    ///
-    /// # Errors
-    /// As [`Client::connect_with`].
-    pub fn connect(&self, endpoints: &str) -> Op<Client> {
-        Client::connect_with(endpoints, self.client_options(), self.credentials.clone())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
     fn text_is_parsed_by_type() {

@@ -11,7 +11,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         default: "127.0.0.1:0",
         scope: SettingScope::Node,
         apply: Apply::Text(|s, v| {
-            (s.node.listen, s.node.listen_chosen, s.audience_chosen) = (v, true, true)
+            (s.node.listen, s.node.listen_chosen, s.access_is_explicit) = (v, true, true)
         }),
     },
     Setting {
@@ -349,7 +349,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "Accept plaintext connections only from local processes of the same OS user",
         default: "false; true for `open` without listen",
         scope: SettingScope::Node,
-        apply: Apply::Bool(|s, v| (s.node.same_user_only, s.audience_chosen) = (v, true)),
+        apply: Apply::Bool(|s, v| (s.node.same_user_only, s.access_is_explicit) = (v, true)),
     },
     Setting {
         name: "http_listen",

@@ -88,9 +88,7 @@ impl Client {
         fence: Option<Fence>,
         options: CallOptions,
     ) -> Op<Vec<Changed>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             let outcomes = client.commit_fenced(None, part, fence, timeout).await?;
             outcomes.into_iter().map(Changed::try_from).collect()
         })

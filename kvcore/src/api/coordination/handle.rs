@@ -1,14 +1,14 @@
-//! The shared state of a watch, lease or lock, which a forked child must neither use nor drop.
+//! The shared state of a watch, lease, lock, job or worker, which a forked child must neither use nor drop.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 
 use crate::api::client::Client;
-use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::Holder;
-use crate::types::{Error, Kind, Result};
+use crate::client::{self, Holder};
+use crate::types::{Error, Result};
 
 /// A value with the client that it came from.
 pub(in crate::api) struct Handle<T> {
@@ -32,6 +32,28 @@ impl<T> Handle<T> {
         self.client.opened()?;
         self.value.as_ref().ok_or_else(|| Error::internal("the handle was dropped"))
     }
+
+    /// Starts an operation on the value, with the client's default timeout.
+    pub(super) fn start<'a, R: Send + 'static, F: Future<Output = Result<R>> + Send + 'static>(
+        &'a self,
+        work: impl FnOnce(client::Client, &'a T, Duration) -> F,
+    ) -> Op<R> {
+        match self.opened() {
+            Ok(value) => self.client.start(|it| work(it, value, self.client.default_timeout())),
+            Err(error) => Op::ready(Err(error)),
+        }
+    }
+
+    /// Completes when `event` does, or immediately if the client is not open.
+    pub(super) fn signal<'a, F: Future<Output = ()> + Send + 'static>(
+        &'a self,
+        event: impl FnOnce(&'a T) -> F,
+    ) -> Op<()> {
+        match self.opened() {
+            Ok(value) => self.client.signal(event(value).boxed()),
+            Err(_) => Op::ready(Ok(())),
+        }
+    }
 }
 
 impl<T> Drop for Handle<T> {
@@ -49,36 +71,11 @@ impl Handle<Holder> {
         self.opened().map_or(true, Holder::is_lost)
     }
 
-    pub(in crate::api) fn lost(&self) -> Op<()> {
-        match self.opened() {
-            Ok(holder) => self.client.signal(holder.lost().boxed()),
-            Err(_) => Op::ready(Ok(())),
-        }
-    }
-
-    /// Fails with this message unless the block that starts is the first.
+    /// Marks the start of a scoped block. Fails with the message `reused` unless it is the first.
     pub(in crate::api) fn enter(&self, reused: &str) -> Result<()> {
         match self.get().is_none_or(Holder::enter) {
             true => Ok(()),
-            false => Err(Error::new(Kind::InvalidArgument, reused)),
-        }
-    }
-
-    pub(in crate::api) fn renew(&self) -> Op<()> {
-        let timeout = self.client.timeout(&CallOptions::default());
-        match self.opened() {
-            Ok(holder) => self.client.start(|_| holder.renew(timeout)),
-            Err(error) => Op::ready(Err(error)),
-        }
-    }
-
-    pub(in crate::api) fn release<R: Send + 'static>(&self, result: fn(bool) -> R) -> Op<R> {
-        let timeout = self.client.timeout(&CallOptions::default());
-        match self.opened() {
-            Ok(holder) => {
-                self.client.start(|_| holder.release(timeout).map(move |held| held.map(result)))
-            }
-            Err(error) => Op::ready(Err(error)),
+            false => Err(Error::invalid_argument(reused)),
         }
     }
 }

@@ -4,14 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 
 use super::handle::Handle;
 use crate::api::client::Client;
-use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::client::{self, Claim, Run};
-use crate::types::Result;
 use crate::types::consumer::JobOutcome;
 use crate::types::queue::queue_name;
 
@@ -98,7 +95,7 @@ impl Job {
     /// # Errors
     /// `Conflict` if it [may be lost](Job::is_lost); otherwise as [`Client::put`].
     pub fn renew(&self) -> Op<()> {
-        self.start(|_, job, timeout| job.holder.renew(timeout))
+        self.handle.start(|_, job, timeout| job.holder.renew(timeout))
     }
 
     /// Whether the claim may have ended: it was not renewed for a whole TTL, the job was acknowledged, retried or deleted,
@@ -109,13 +106,10 @@ impl Job {
 
     /// Completes when [`is_lost`](Job::is_lost) becomes true.
     pub fn lost(&self) -> Op<()> {
-        match self.handle.opened() {
-            Ok(job) => self.handle.client.signal(job.holder.lost().boxed()),
-            Err(_) => Op::ready(Ok(())),
-        }
+        self.handle.signal(|job| job.holder.lost())
     }
 
-    /// For bindings whose blocks end a job: whether this consumer has acknowledged or retried it, or was refused.
+    /// For the scoped blocks of bindings, such as Python's `with`: whether the attempt was ended or found lost.
     #[doc(hidden)]
     pub fn has_ended(&self) -> bool {
         self.handle.opened().is_ok_and(|job| job.holder.has_ended())
@@ -128,7 +122,7 @@ impl Job {
         if self.has_ended() {
             return Op::ready(Ok(()));
         }
-        self.start(|_, job, timeout| job.holder.finish(outcome, timeout))
+        self.handle.start(|_, job, timeout| job.holder.finish(outcome, timeout))
     }
 
     /// For bindings that take a job before their program does. Until [`mark_delivered`](Job::mark_delivered), dropping the
@@ -138,29 +132,18 @@ impl Job {
         self.handle.get().into_iter().for_each(|job| job.holder.mark_undelivered());
     }
 
-    /// Notes that the program has received the job. Taking the result of a claim does that.
+    /// Records that the program has received the job. Taking the result of a claim calls this.
     #[doc(hidden)]
     pub fn mark_delivered(&self) {
         self.handle.get().into_iter().for_each(|job| job.holder.mark_delivered());
     }
 
     fn end(&self, outcome: JobOutcome, delay: Option<Duration>) -> Op<()> {
-        self.handle.get().into_iter().for_each(|job| job.holder.note_outcome(&outcome, delay));
-        self.start(move |client, job, timeout| async move {
-            let delay = delay.unwrap_or(job.backoff);
-            job.end_with(client.end_job(&job.claim, &outcome, delay, timeout).await)
+        self.handle.get().into_iter().for_each(|job| job.holder.record_outcome(&outcome, delay));
+        self.handle.start(move |client, job, timeout| {
+            let (job, delay) = (job.clone(), delay.unwrap_or(job.backoff));
+            async move { job.end_with(client.end_job(&job.claim, &outcome, delay, timeout).await) }
         })
-    }
-
-    fn start<F: Future<Output = Result<()>> + Send + 'static>(
-        &self,
-        work: impl FnOnce(client::Client, client::Job, Duration) -> F,
-    ) -> Op<()> {
-        let timeout = self.handle.client.timeout(&CallOptions::default());
-        match self.handle.opened() {
-            Ok(job) => self.handle.client.start(|client| work(client, job.clone(), timeout)),
-            Err(error) => Op::ready(Err(error)),
-        }
     }
 }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
+
 use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
@@ -48,8 +50,7 @@ impl Client {
     /// # Errors
     /// As [`lease`](Client::lease).
     pub fn lease_with(&self, ttl: Duration, options: LeaseOptions) -> Op<Lease> {
-        let timeout =
-            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        let timeout = options.timeout.unwrap_or(self.default_timeout());
         let (owner, renewal) = (self.clone(), Renewal::manual_if(options.manual_renewal));
         self.start(move |client| async move {
             let (id, holder) = client.lease(ttl, renewal, timeout).await?;
@@ -86,7 +87,7 @@ impl Lease {
 
     /// Completes when [`is_lost`](Lease::is_lost) becomes true.
     pub fn lost(&self) -> Op<()> {
-        self.handle.lost()
+        self.handle.signal(Holder::lost)
     }
 
     /// Restarts its TTL.
@@ -94,7 +95,7 @@ impl Lease {
     /// # Errors
     /// `NotFound` if it [may have ended](Lease::is_lost); otherwise as [`Client::put`].
     pub fn renew(&self) -> Op<()> {
-        self.handle.renew()
+        self.handle.start(|_, holder, timeout| holder.renew(timeout))
     }
 
     /// For bindings: marks the start of a block that revokes it at its end.
@@ -113,7 +114,7 @@ impl Lease {
     /// # Errors
     /// As [`Client::revoke_lease`]. If it fails or is cancelled, it continues in the background.
     pub fn revoke(&self) -> Op<()> {
-        self.handle.release(drop)
+        self.handle.start(|_, holder, timeout| holder.release(timeout).map_ok(drop))
     }
 }
 

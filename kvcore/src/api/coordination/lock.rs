@@ -97,7 +97,7 @@ impl Client {
             let acquire = self.acquire(client, name, None, ttl, Some(Duration::ZERO), options);
             acquire.map(|acquired| match acquired {
                 Err(error) if error.kind() == Kind::Conflict => {
-                    Misuse::note_failed_try_lock();
+                    Misuse::record_failed_try_lock();
                     Ok(None)
                 }
                 acquired => acquired.map(Some),
@@ -170,11 +170,7 @@ impl Client {
         allow_all: bool,
         options: CallOptions,
     ) -> Op<u64> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, Keep::Locks, timeout).await
-        })
+        self.delete_prefix_except(Keep::Locks, prefix, allow_all, options)
     }
 
     /// Acquires a lock, or with a value the leadership of an election.
@@ -187,7 +183,7 @@ impl Client {
         wait: Option<Duration>,
         options: LockOptions,
     ) -> BoxFuture<'static, Result<Lock>> {
-        let (owner, timeout) = (self.clone(), self.timeout(&CallOptions::default()));
+        let (owner, timeout) = (self.clone(), self.default_timeout());
         async move {
             let value_is_optional = value.is_none() && options.label.is_none();
             let (key, value) = match (value, options.label) {
@@ -195,7 +191,7 @@ impl Client {
                 (Some(value), None) => (lock_key(ELECTIONS, &name)?, value),
                 (Some(_), Some(_)) => {
                     let message = "an election has no label; describe the candidate in its value";
-                    return Err(Error::new(Kind::InvalidArgument, message));
+                    return Err(Error::invalid_argument(message));
                 }
             };
             let renewal = Renewal::manual_if(options.manual_renewal);
@@ -232,7 +228,7 @@ impl Lock {
 
     /// Completes when [`is_lost`](Lock::is_lost) becomes true.
     pub fn lost(&self) -> Op<()> {
-        self.handle.lost()
+        self.handle.signal(Holder::lost)
     }
 
     /// Restarts its TTL.
@@ -240,7 +236,7 @@ impl Lock {
     /// # Errors
     /// `Conflict` if it [may be lost](Lock::is_lost); otherwise as [`Client::put`].
     pub fn renew(&self) -> Op<()> {
-        self.handle.renew()
+        self.handle.start(|_, holder, timeout| holder.renew(timeout))
     }
 
     /// For bindings: marks the start of a block that releases it at its end.
@@ -260,7 +256,7 @@ impl Lock {
     /// # Errors
     /// As [`Client::delete`]. If it fails or is cancelled, it continues in the background.
     pub fn release(&self) -> Op<bool> {
-        self.handle.release(|held| held)
+        self.handle.start(|_, holder, timeout| holder.release(timeout))
     }
 
     fn mark_delivered(&self) {

@@ -3,7 +3,7 @@
 //! - `expiry` writes with TTLs, leases and fences.
 //! - `lease`, `lock`, `job`, `worker` and `watch` have the long-lived handles. `queue` has the calls on queues.
 //! - `handle` is the state that those have in common.
-//! - `holder_record` says who holds a lock.
+//! - `holder_record` identifies the holder of a lock.
 
 mod expiry;
 mod handle;

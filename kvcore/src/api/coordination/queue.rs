@@ -27,9 +27,7 @@ impl Client {
         delay: Duration,
         options: CallOptions,
     ) -> Op<String> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             Ok(client.enqueue(None, &queue, value, delay, timeout).await?.to_string())
         })
     }
@@ -45,16 +43,14 @@ impl Client {
         delay: Duration,
         options: CallOptions,
     ) -> Op<Vec<String>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             let ids = client.enqueue_many(queue, values, delay, timeout).await?;
             Ok(ids.iter().map(ToString::to_string).collect())
         })
     }
 
     /// Adds a job, unless the queue got one with the same `key` within that job's `window`. Returns the id of either, so
-    /// the call can be repeated after a `Timeout`. The window starts when the job is added, and goes on when it is done.
+    /// the call can be repeated after a `Timeout`. The window starts when the job is added, and continues after it is done.
     ///
     /// # Errors
     /// `InvalidArgument` for a key that is empty or above 1,024 bytes; otherwise as [`enqueue`](Client::enqueue).
@@ -67,9 +63,7 @@ impl Client {
         delay: Duration,
         options: CallOptions,
     ) -> Op<String> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             Ok(client.enqueue_once(&queue, value, &key, window, delay, timeout).await?.to_string())
         })
     }
@@ -80,7 +74,7 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` for an option out of range; otherwise as [`enqueue`](Client::enqueue), once the wait has ended.
     pub fn claim(&self, queue: Bytes, options: ClaimOptions) -> Op<Option<Job>> {
-        let (owner, timeout) = (self.clone(), self.timeout(&CallOptions::default()));
+        let (owner, timeout) = (self.clone(), self.default_timeout());
         self.start(move |client| async move {
             let job = client.claim(&queue, options, timeout).await?;
             Ok(job.map(|job| Job::new(owner, job, None)))
@@ -93,9 +87,7 @@ impl Client {
     /// # Errors
     /// As [`enqueue`](Client::enqueue).
     pub fn queue_stats(&self, queue: Bytes, options: CallOptions) -> Op<QueueStats> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.queue_stats(&queue, timeout).await
         })
     }
@@ -105,9 +97,7 @@ impl Client {
     /// # Errors
     /// As a [`scan`](Client::scan) of `_queues/`.
     pub fn queues(&self, options: CallOptions) -> Op<Vec<QueueInfo>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.queues(timeout).await
         })
     }
@@ -117,9 +107,7 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` for a limit above 1,000; otherwise as [`get_many`](Client::get_many).
     pub fn dead_jobs(&self, queue: Bytes, limit: u32, options: CallOptions) -> Op<Vec<DeadJob>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.dead_jobs(&queue, limit, timeout).await
         })
     }
@@ -130,9 +118,7 @@ impl Client {
     /// # Errors
     /// As [`enqueue`](Client::enqueue).
     pub fn requeue_job(&self, queue: Bytes, id: String, options: CallOptions) -> Op<bool> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.requeue_job(&queue, &id, timeout).await
         })
     }
@@ -142,9 +128,7 @@ impl Client {
     /// # Errors
     /// As [`enqueue`](Client::enqueue).
     pub fn requeue_dead_jobs(&self, queue: Bytes, options: CallOptions) -> Op<u64> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.requeue_dead_jobs(&queue, timeout).await
         })
     }
@@ -159,11 +143,7 @@ impl Client {
         allow_all: bool,
         options: CallOptions,
     ) -> Op<u64> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, Keep::LocksAndJobs, timeout).await
-        })
+        self.delete_prefix_except(Keep::LocksAndJobs, prefix, allow_all, options)
     }
 
     /// Deletes a job, whether it is ready, delayed, claimed or dead. False if there is no such job.
@@ -171,9 +151,7 @@ impl Client {
     /// # Errors
     /// As [`enqueue`](Client::enqueue).
     pub fn delete_job(&self, queue: Bytes, id: String, options: CallOptions) -> Op<bool> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
+        self.start_unconditional(options, move |client, timeout| async move {
             client.delete_job(&queue, &id, timeout).await
         })
     }
@@ -196,6 +174,6 @@ impl Transaction {
     /// As [`put`](Transaction::put).
     pub fn ack(&self, job: &Job) -> Result<()> {
         self.client.opened()?;
-        self.attempt.ack(job.handle.opened().inspect_err(|error| self.fail(error.again()))?)
+        self.attempt.ack(job.handle.opened().inspect_err(|error| self.fail(error.duplicate()))?)
     }
 }

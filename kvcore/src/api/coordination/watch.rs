@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::FutureExt;
 
 use super::handle::Handle;
 use crate::api::client::Client;
-use crate::api::config::options::CallOptions;
 use crate::api::execution::op::{Op, may_wait};
 use crate::client::{self, Event, Misuse, WatchQuery};
 use crate::types::watch::Filter;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// What to watch. Exactly one of `key` and `prefix` must be set.
 #[derive(Clone, Debug, Default)]
@@ -58,8 +56,7 @@ impl Client {
     /// cursor's history is gone; `Unsupported` below feature level 4; otherwise as [`get`](Client::get).
     pub fn watch(&self, options: WatchOptions) -> Op<Watch> {
         let WatchOptions { key, prefix, initial, mark_synced, cursor, timeout } = options;
-        let (owner, timeout) =
-            (self.clone(), self.timeout(&CallOptions { timeout, ..CallOptions::default() }));
+        let (owner, timeout) = (self.clone(), timeout.unwrap_or(self.default_timeout()));
         self.start(move |client| async move {
             let filter = match (key, prefix) {
                 (Some(key), None) => Filter { exact: true, key },
@@ -67,7 +64,7 @@ impl Client {
                 _ => {
                     let message =
                         "a watch needs either a key or a prefix; use an empty prefix for all keys";
-                    return Err(Error::new(Kind::InvalidArgument, message));
+                    return Err(Error::invalid_argument(message));
                 }
             };
             if !filter.exact && Misuse::is_glob(&filter.key) {
@@ -92,10 +89,7 @@ impl Watch {
 
     /// Completes when [`try_next`](Watch::try_next) has an event or an error. Cancelling it loses nothing.
     pub fn ready(&self) -> Op<()> {
-        match self.0.opened() {
-            Ok(watch) => self.0.client.signal(watch.ready().boxed()),
-            Err(_) => Op::ready(Ok(())),
-        }
+        self.0.signal(client::Watch::ready)
     }
 
     /// Waits for the next event, on any executor. Dropping the future loses nothing.
@@ -117,9 +111,9 @@ impl Watch {
     /// As [`try_next`](Watch::try_next); `WouldDeadlock` inside a callback.
     pub fn recv_timeout(&self, timeout: Duration) -> Result<Option<Event>> {
         may_wait()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            let (event, left) = (self.try_next()?, timeout.saturating_sub(begun.elapsed()));
+            let (event, left) = (self.try_next()?, timeout.saturating_sub(started.elapsed()));
             if event.is_some() || left.is_zero() {
                 return Ok(event);
             }

@@ -8,7 +8,6 @@ use futures::FutureExt;
 use super::handle::Handle;
 use super::job::Job;
 use crate::api::client::Client;
-use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::enter;
 use crate::client::{self, Run};
@@ -33,14 +32,14 @@ impl Drop for Owner {
 }
 
 impl Client {
-    /// Starts a worker for 1 to 64 queues, which take turns. It begins to claim at once. Does not block.
+    /// Starts a worker for 1 to 64 queues, served round-robin. It begins to claim at once. Does not block.
     ///
     /// # Errors
     /// `InvalidArgument` for a name or an option; `Closed`, `Forked`.
     pub fn worker(&self, queues: &[Bytes], options: WorkerOptions) -> Result<Worker> {
-        let (client, timeout) = (self.opened()?, self.timeout(&CallOptions::default()));
+        let (client, timeout) = (self.opened()?, self.default_timeout());
         let exiting = || Error::new(Kind::Closed, "a thread that is exiting cannot start a worker");
-        let _inside = enter(self.runtime()).ok_or_else(exiting)?;
+        let _entered = enter(self.runtime()).ok_or_else(exiting)?;
         let worker = client::Worker::start(client, queues, options, timeout)?;
         Ok(Worker(Handle::new(self.clone(), Owner(worker))))
     }
@@ -65,8 +64,8 @@ impl Worker {
     /// acknowledged, because its handler may have returned early. Does not block.
     pub fn finish(&self, job: &Job, outcome: JobOutcome) {
         if let Some(run) = run_of(job) {
-            let is_unsure = outcome == JobOutcome::Done && job.is_lost();
-            run.finish(if is_unsure { JobOutcome::Released } else { outcome });
+            let may_be_incomplete = outcome == JobOutcome::Done && job.is_lost();
+            run.finish(if may_be_incomplete { JobOutcome::Released } else { outcome });
         }
     }
 

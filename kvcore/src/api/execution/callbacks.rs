@@ -16,54 +16,54 @@ pub(in crate::api) type Callback = Box<dyn FnOnce() + Send>;
 
 thread_local! {
     static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
-    /// The row of the runtime that this thread belongs to.
-    static HERE: RefCell<Option<Row>> = const { RefCell::new(None) };
+    /// The callback queue of this thread's runtime.
+    static CURRENT_QUEUE: RefCell<Option<CallbackQueue>> = const { RefCell::new(None) };
 }
 
-/// The callbacks of one runtime that wait for their turn: one for each operation at most.
+/// A runtime's pending callbacks, at most one per operation.
 #[derive(Clone, Default)]
-pub(in crate::api) struct Row(Arc<Mutex<Waiting>>);
+pub(in crate::api) struct CallbackQueue(Arc<Mutex<QueueState>>);
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     callbacks: VecDeque<Callback>,
-    /// Whether somebody goes through them.
-    served: bool,
+    /// Whether a drain task is scheduled or running.
+    draining: bool,
 }
 
-impl Row {
-    /// Makes this the row of the thread that calls.
-    pub(in crate::api) fn adopt_thread(&self) {
-        HERE.set(Some(self.clone()));
+impl CallbackQueue {
+    /// Makes this the calling thread's queue.
+    pub(in crate::api) fn set_current(&self) {
+        CURRENT_QUEUE.set(Some(self.clone()));
     }
 }
 
-/// Runs a callback soon, on a thread apart; at once on a thread that belongs to no runtime.
-pub(in crate::api) fn run_apart(callback: Callback) {
-    let row = HERE.try_with(|here| here.borrow().clone()).ok().flatten();
-    let Some(row) = row else { return run(callback) };
-    let mut waiting = row.0.lock();
-    waiting.callbacks.push_back(callback);
-    let served = std::mem::replace(&mut waiting.served, true);
-    drop(waiting);
-    if !served {
-        let turn = Turn(row);
-        tokio::task::spawn_blocking(move || drop(turn));
+/// Queues a callback for the blocking pool. Outside the library's runtimes it runs inline.
+pub(in crate::api) fn run_on_callback_thread(callback: Callback) {
+    let queue = CURRENT_QUEUE.try_with(|current| current.borrow().clone()).ok().flatten();
+    let Some(queue) = queue else { return run(callback) };
+    let mut state = queue.0.lock();
+    state.callbacks.push_back(callback);
+    let draining = std::mem::replace(&mut state.draining, true);
+    drop(state);
+    if !draining {
+        let drain = DrainGuard(queue);
+        tokio::task::spawn_blocking(move || drop(drain));
     }
 }
 
-/// Goes through the row as it is dropped, which a runtime does with work that it is given too late.
-struct Turn(Row);
+/// Drains the queue on drop, so the callbacks run even if a stopping runtime discards the task.
+struct DrainGuard(CallbackQueue);
 
-impl Drop for Turn {
+impl Drop for DrainGuard {
     fn drop(&mut self) {
         loop {
-            let mut waiting = self.0.0.lock();
-            let Some(callback) = waiting.callbacks.pop_front() else {
-                waiting.served = false;
+            let mut state = self.0.0.lock();
+            let Some(callback) = state.callbacks.pop_front() else {
+                state.draining = false;
                 return;
             };
-            drop(waiting);
+            drop(state);
             run(callback);
         }
     }
@@ -71,10 +71,10 @@ impl Drop for Turn {
 
 /// Whether this thread belongs to one of the library's runtimes.
 pub(in crate::api) fn on_library_thread() -> bool {
-    HERE.try_with(|here| here.borrow().is_some()).unwrap_or(false)
+    CURRENT_QUEUE.try_with(|current| current.borrow().is_some()).unwrap_or(false)
 }
 
-/// Whether this thread is in the middle of a callback.
+/// Whether this thread is running a callback.
 pub(in crate::api) fn in_callback() -> bool {
     IN_CALLBACK.get()
 }
@@ -82,9 +82,9 @@ pub(in crate::api) fn in_callback() -> bool {
 /// Runs a callback and catches its panics. The caller may already be unwinding, and a second panic would abort.
 pub(in crate::api) fn run(callback: Callback) {
     let outer = IN_CALLBACK.replace(true);
-    let ran = std::panic::catch_unwind(AssertUnwindSafe(callback));
+    let result = std::panic::catch_unwind(AssertUnwindSafe(callback));
     IN_CALLBACK.set(outer);
-    if ran.is_err() {
+    if result.is_err() {
         tracing::error!("a callback panicked");
     }
 }

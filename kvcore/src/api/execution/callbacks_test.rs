@@ -8,69 +8,68 @@ use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
 use crate::types::{Error, Kind, Result};
 
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An operation that is over when it is told.
-fn waiting(runtime: &Runtime) -> (Op<()>, oneshot::Sender<()>) {
-    let (open, gate) = oneshot::channel();
-    let work = async move { gate.await.map_err(|_| Error::internal("gate")) };
-    (Op::spawn(runtime.handle(), work), open)
+/// An operation that completes when the sender fires.
+fn pending_op(runtime: &Runtime) -> (Op<()>, oneshot::Sender<()>) {
+    let (complete, signal) = oneshot::channel();
+    let work = async move { signal.await.map_err(|_| Error::internal("the sender was dropped")) };
+    (Op::spawn(runtime.handle(), work), complete)
 }
 
 #[test]
-fn a_callback_that_blocks_holds_up_nothing_but_callbacks() {
+fn a_blocking_callback_delays_only_other_callbacks() {
     // One thread, which must stay free.
     let runtime = Runtime::start("distkv-test", 1).unwrap();
-    let (say, heard) = mpsc::channel();
-    let (go, gate) = mpsc::channel::<()>();
-    let (first, open_first) = waiting(&runtime);
-    let (second, open_second) = waiting(&runtime);
-    let third = say.clone();
+    let (sender, receiver) = mpsc::channel();
+    let (unblock, signal) = mpsc::channel::<()>();
+    let (first, complete_first) = pending_op(&runtime);
+    let (second, complete_second) = pending_op(&runtime);
+    let second_sender = sender.clone();
     first.on_ready_apart(move || {
-        let waits = Op::ready(Ok(())).wait().map_err(|error| error.kind());
-        gate.recv_timeout(PATIENCE).unwrap();
-        say.send((1, waits)).unwrap();
+        let wait_result = Op::ready(Ok(())).wait().map_err(|error| error.kind());
+        signal.recv_timeout(TIMEOUT).unwrap();
+        sender.send((1, wait_result)).unwrap();
     });
-    second.on_ready_apart(move || third.send((2, Ok(()))).unwrap());
-    open_first.send(()).unwrap();
+    second.on_ready_apart(move || second_sender.send((2, Ok(()))).unwrap());
+    complete_first.send(()).unwrap();
     first.wait().unwrap();
-    open_second.send(()).unwrap();
+    complete_second.send(()).unwrap();
     // The second operation ends while the callback of the first one is stuck.
     second.wait().unwrap();
-    assert!(heard.try_recv().is_err(), "nobody overtakes");
-    go.send(()).unwrap();
-    assert_eq!(heard.recv_timeout(PATIENCE), Ok((1, Err(Kind::WouldDeadlock))));
-    assert_eq!(heard.recv_timeout(PATIENCE), Ok((2, Ok(()))));
+    assert!(receiver.try_recv().is_err(), "callbacks must run in order");
+    unblock.send(()).unwrap();
+    assert_eq!(receiver.recv_timeout(TIMEOUT), Ok((1, Err(Kind::WouldDeadlock))));
+    assert_eq!(receiver.recv_timeout(TIMEOUT), Ok((2, Ok(()))));
 }
 
 #[test]
-fn what_is_over_calls_back_before_it_returns_in_a_callback_too() {
+fn a_completed_op_runs_its_callback_inline_inside_another_callback() {
     let runtime = Runtime::start("distkv-test", 1).unwrap();
-    let (say, heard) = mpsc::channel();
-    let (first, open) = waiting(&runtime);
+    let (sender, receiver) = mpsc::channel();
+    let (first, complete) = pending_op(&runtime);
     first.on_ready_apart(move || {
-        let inner = say.clone();
+        let inner = sender.clone();
         Op::ready(Ok(())).on_ready_apart(move || inner.send("inner").unwrap());
-        say.send("outer").unwrap();
+        sender.send("outer").unwrap();
     });
-    open.send(()).unwrap();
-    assert_eq!(heard.recv_timeout(PATIENCE), Ok("inner"));
-    assert_eq!(heard.recv_timeout(PATIENCE), Ok("outer"));
+    complete.send(()).unwrap();
+    assert_eq!(receiver.recv_timeout(TIMEOUT), Ok("inner"));
+    assert_eq!(receiver.recv_timeout(TIMEOUT), Ok("outer"));
 }
 
 #[test]
-fn each_runs_once_also_when_the_runtime_ends() {
+fn each_callback_runs_once_on_runtime_shutdown() {
     let runtime = Runtime::start("distkv-test", 2).unwrap();
-    let (say, heard) = mpsc::channel();
-    let ops: Vec<_> = (0..100).map(|_| waiting(&runtime)).collect();
+    let (sender, receiver) = mpsc::channel();
+    let ops: Vec<_> = (0..100).map(|_| pending_op(&runtime)).collect();
     for (number, (op, _)) in ops.iter().enumerate() {
-        let say = say.clone();
-        op.on_ready_apart(move || say.send(number).unwrap());
+        let sender = sender.clone();
+        op.on_ready_apart(move || sender.send(number).unwrap());
     }
-    drop(say);
+    drop(sender);
     drop(runtime);
-    let mut called: Vec<usize> = heard.iter().collect();
+    let mut called: Vec<usize> = receiver.iter().collect();
     called.sort_unstable();
     assert_eq!(called, Vec::from_iter(0..100));
     for (op, _) in ops {
@@ -79,9 +78,9 @@ fn each_runs_once_also_when_the_runtime_ends() {
 }
 
 #[test]
-fn what_is_over_already_calls_back_on_this_thread() {
-    let (say, heard) = mpsc::channel();
-    let over: Result<()> = Ok(());
-    Op::ready(over).on_ready_apart(move || say.send(thread::current().id()).unwrap());
-    assert_eq!(heard.try_recv(), Ok(thread::current().id()));
+fn a_completed_op_runs_its_callback_on_the_calling_thread() {
+    let (sender, receiver) = mpsc::channel();
+    let result: Result<()> = Ok(());
+    Op::ready(result).on_ready_apart(move || sender.send(thread::current().id()).unwrap());
+    assert_eq!(receiver.try_recv(), Ok(thread::current().id()));
 }

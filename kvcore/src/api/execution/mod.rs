@@ -1,9 +1,9 @@
 //! Runs operations and delivers their results. Each file imports only those listed before it.
 //!
 //! - `callbacks` runs the callbacks of users.
-//! - `scoped` cancels an operation when it is dropped.
 //! - `runtime` starts and stops the threads.
 //! - `op` is the handle of one operation.
+//! - `scoped` cancels an operation when it is dropped.
 //! - `starts` lets an exit handler cancel the starts of ephemeral nodes.
 
 pub(super) mod callbacks;

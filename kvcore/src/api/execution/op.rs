@@ -15,11 +15,11 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use super::runtime::keep_pipes_quiet;
+use super::runtime::block_sigpipe;
 use crate::types::{Condvar, Error, Kind, Result};
 
-/// The longest one wait, far enough away for any caller and near enough for any clock.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// Caps a single wait, so that its deadline cannot overflow.
+const MAX_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// An asynchronous operation, whose result can be taken once.
 ///
@@ -33,26 +33,26 @@ pub struct Op<T> {
     on_take: fn(&T),
 }
 
-/// What brings the result.
+/// The producer of the result.
 enum Work {
-    /// Nothing that can be cancelled.
+    /// Not cancellable.
     Done,
     Task(AbortHandle),
-    /// Something that others need as well; on that runtime.
-    Joint(Handle),
+    /// A request shared with other operations, on this runtime.
+    Batched(Handle),
 }
 
 struct Shared<T> {
     state: Mutex<State<T>>,
     ready: Condvar,
     cancelled: AtomicBool,
-    /// What becomes of a result that nobody takes.
+    /// Receives a result that is never taken.
     put_back: Option<PutBack<T>>,
-    /// Whether nobody will. Looked at and changed with the state locked.
+    /// Whether the `Op` was dropped. Accessed only with `state` locked.
     abandoned: AtomicBool,
 }
 
-/// What is held until an operation is over.
+/// A resource that is kept alive until the operation completes.
 type Held = Arc<dyn Any + Send + Sync>;
 type PutBack<T> = Box<dyn Fn(T) + Send + Sync>;
 
@@ -71,9 +71,9 @@ impl<T: Send + 'static> Op<T> {
         Op::run(runtime, async move { work.await.map(|result| (result, ())) }, None)
     }
 
-    /// The same for a result that must not get lost: one that nobody takes is put back. With it comes what is
-    /// held until it is where it belongs.
-    pub(crate) fn spawn_kept<F, H>(
+    /// Like `spawn`, but a result that is never taken goes to `put_back`. `H` is a guard that is held until the result
+    /// has been stored or put back.
+    pub(crate) fn spawn_reclaimable<F, H>(
         runtime: &Handle,
         work: F,
         put_back: impl Fn(T) + Send + Sync + 'static,
@@ -91,28 +91,28 @@ impl<T: Send + 'static> Op<T> {
         H: Send + 'static,
     {
         let shared = Shared::pending(put_back);
-        let finish = Finish { shared: shared.clone() };
+        let completer = Completer { shared: shared.clone() };
         let task = spawn(
             runtime,
             Box::pin(async move {
                 match work.await {
                     Ok((result, held)) => {
-                        finish.with(Ok(result));
+                        completer.complete(Ok(result));
                         drop(held);
                     }
-                    Err(error) => finish.with(Err(error)),
+                    Err(error) => completer.complete(Err(error)),
                 }
             }),
         );
         Op::new(shared, Work::Task(task))
     }
 
-    /// Runs `work` on a runtime, and then `settle` on a thread of its own, which may block, with what came of it:
-    /// the operation is over when that is. Cancelling ends the work; it is settled all the same.
-    pub(in crate::api) fn spawn_settled<U, F>(
+    /// Runs `work` on a runtime, then passes its result to `finalize` on a new thread, which may block and completes
+    /// the operation. Cancellation aborts `work`, but `finalize` still runs.
+    pub(in crate::api) fn spawn_with_finalizer<U, F>(
         runtime: &Handle,
         work: F,
-        settle: impl FnOnce(Result<U>) -> Result<T> + Send + 'static,
+        finalize: impl FnOnce(Result<U>) -> Result<T> + Send + 'static,
     ) -> Op<T>
     where
         F: Future<Output = Result<U>> + Send + 'static,
@@ -121,7 +121,7 @@ impl<T: Send + 'static> Op<T> {
         let (task, waiter) = (runtime.spawn(work), runtime.clone());
         let abort = task.abort_handle();
         let mut op = Op::on_thread("distkv-settle", move || {
-            settle(waiter.block_on(task).unwrap_or_else(|error| {
+            finalize(waiter.block_on(task).unwrap_or_else(|error| {
                 Err(if error.is_panic() { panicked() } else { cancelled() })
             }))
         });
@@ -139,30 +139,27 @@ impl<T: Send + 'static> Op<T> {
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Op<T> {
         let shared = Shared::pending(None);
-        let finish = Finish { shared: shared.clone() };
+        let completer = Completer { shared: shared.clone() };
         let run = move || {
-            keep_pipes_quiet();
-            finish.with(work());
+            block_sigpipe();
+            completer.complete(work());
         };
         match std::thread::Builder::new().name(name.into()).spawn(run) {
             Ok(_) => Op::new(shared, Work::Done),
-            Err(error) => {
-                Op::ready(Err(Error::internal("a thread cannot be started").because(error)))
-            }
+            Err(error) => Op::ready(Err(Error::internal("cannot start a thread").because(error))),
         }
     }
 
-    /// An operation that is over when somebody finishes it, or gives that up: it shares its work with others, which
-    /// goes on on a runtime.
-    pub(in crate::api) fn joint(runtime: &Handle) -> (Op<T>, Finish<T>) {
+    /// An operation that is part of a batch and has no task. It completes when the [`Completer`] is used or dropped.
+    pub(in crate::api) fn batched(runtime: &Handle) -> (Op<T>, Completer<T>) {
         let shared = Shared::pending(None);
-        (Op::new(shared.clone(), Work::Joint(runtime.clone())), Finish { shared })
+        (Op::new(shared.clone(), Work::Batched(runtime.clone())), Completer { shared })
     }
 
-    /// Holds something until the operation is over.
-    pub(in crate::api) fn hold(&self, thing: Held) {
+    /// Keeps `guard` alive until the operation completes.
+    pub(in crate::api) fn hold(&self, guard: Held) {
         if let State::Pending { held, .. } = &mut *self.shared.state.lock() {
-            *held = Some(thing);
+            *held = Some(guard);
         }
     }
 
@@ -180,15 +177,15 @@ impl<T: Send + 'static> Op<T> {
     /// continues, as if it had been dropped. [`may_wait`] checks this in advance.
     pub fn wait(self) -> Result<T> {
         loop {
-            if let Some(result) = self.wait_for(LONGEST) {
+            if let Some(result) = self.wait_for(MAX_WAIT) {
                 return result;
             }
         }
     }
 
     /// Waits up to the given timeout (capped at a year), and takes the result if it is ready.
-    pub fn wait_for(&self, patience: Duration) -> Option<Result<T>> {
-        match self.state_within(patience) {
+    pub fn wait_for(&self, timeout: Duration) -> Option<Result<T>> {
+        match self.state_within(timeout) {
             Ok(mut state) => self.take_from(&mut state),
             Err(error) => Some(Err(error)),
         }
@@ -199,17 +196,17 @@ impl<T: Send + 'static> Op<T> {
     ///
     /// # Errors
     /// `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready).
-    pub fn is_ready_within(&self, patience: Duration) -> Result<bool> {
-        Ok(!matches!(*self.state_within(patience)?, State::Pending { .. }))
+    pub fn is_ready_within(&self, timeout: Duration) -> Result<bool> {
+        Ok(!matches!(*self.state_within(timeout)?, State::Pending { .. }))
     }
 
-    /// The state once there is a result, or the time is up.
-    fn state_within(&self, patience: Duration) -> Result<MutexGuard<'_, State<T>>> {
+    /// Waits for completion or the timeout, and returns the locked state.
+    fn state_within(&self, timeout: Duration) -> Result<MutexGuard<'_, State<T>>> {
         may_wait()?;
-        let until = Instant::now() + patience.min(LONGEST);
+        let deadline = Instant::now() + timeout.min(MAX_WAIT);
         let mut state = self.shared.state.lock();
         while matches!(*state, State::Pending { .. }) {
-            let left = until.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(Instant::now());
             if self.shared.ready.wait_for(&mut state, left) {
                 break;
             }
@@ -226,23 +223,23 @@ impl<T: Send + 'static> Op<T> {
     /// the runtime and must be short. A second callback replaces the first one. A callback that panics is logged
     /// and has no other effect.
     pub fn on_ready(&self, callback: impl FnOnce() + Send + 'static) {
-        self.call_back(Box::new(callback), |callback| callback);
+        self.set_callback(Box::new(callback), |callback| callback);
     }
 
     /// Like [`on_ready`](Op::on_ready), for a callback that may block. Such callbacks run one at a time on a
     /// separate thread, or during shutdown on the thread that stops the runtime. If the operation is already
     /// complete, the callback runs on the calling thread before this returns.
     pub fn on_ready_apart(&self, callback: impl FnOnce() + Send + 'static) {
-        self.call_back(Box::new(callback), |callback| {
-            Box::new(move || callbacks::run_apart(callback))
+        self.set_callback(Box::new(callback), |callback| {
+            Box::new(move || callbacks::run_on_callback_thread(callback))
         });
     }
 
-    /// Calls back at once, or later what `later` makes of it.
-    fn call_back(&self, callback: Callback, later: impl FnOnce(Callback) -> Callback) {
+    /// Runs the callback now if the operation is complete, and otherwise stores `wrap(callback)`.
+    fn set_callback(&self, callback: Callback, wrap: impl FnOnce(Callback) -> Callback) {
         let mut state = self.shared.state.lock();
         if let State::Pending { callback: slot, .. } = &mut *state {
-            *slot = Some(later(callback));
+            *slot = Some(wrap(callback));
             return;
         }
         drop(state);
@@ -252,7 +249,7 @@ impl<T: Send + 'static> Op<T> {
     /// Returns the error of a failed operation, without taking the result.
     pub fn error(&self) -> Option<Error> {
         match &*self.shared.state.lock() {
-            State::Ready(Err(error)) => Some(error.again()),
+            State::Ready(Err(error)) => Some(error.duplicate()),
             _ => None,
         }
     }
@@ -268,9 +265,9 @@ impl<T: Send + 'static> Op<T> {
         match &self.work {
             Work::Done => {}
             Work::Task(task) => task.abort(),
-            Work::Joint(runtime) => {
+            Work::Batched(runtime) => {
                 let shared = self.shared.clone();
-                // There, like all that ends: the caller may hold a lock that his callback takes.
+                // Completes on the runtime, because the caller may hold a lock that its callback takes.
                 spawn(runtime, Box::pin(async move { shared.finish(Err(cancelled())) }));
             }
         }
@@ -332,9 +329,7 @@ impl<T> Op<T> {
     fn take_from(&self, state: &mut State<T>) -> Option<Result<T>> {
         match std::mem::replace(state, State::Taken) {
             State::Ready(result) => Some(result.inspect(self.on_take)),
-            State::Taken => {
-                Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before")))
-            }
+            State::Taken => Some(Err(Error::invalid_argument("the result was taken before"))),
             pending @ State::Pending { .. } => {
                 *state = pending;
                 None
@@ -346,11 +341,11 @@ impl<T> Op<T> {
 /// Checks that this thread may wait for an operation.
 ///
 /// # Errors
-/// `WouldDeadlock` in the middle of a callback.
+/// `WouldDeadlock` inside a callback.
 pub fn may_wait() -> Result<()> {
     if in_callback() {
-        let why = "a callback may not wait for another operation";
-        return Err(Error::new(Kind::WouldDeadlock, why));
+        let message = "a callback may not wait for another operation";
+        return Err(Error::new(Kind::WouldDeadlock, message));
     }
     Ok(())
 }
@@ -411,24 +406,22 @@ impl<T> Shared<T> {
     }
 }
 
-/// Finishes the operation, whatever happens to the task that holds this: a panic, an abort or the
-/// end of the runtime all drop it.
-pub(in crate::api) struct Finish<T> {
+/// Completes the operation. Dropping it, on a panic, an abort or runtime shutdown, completes it with an error.
+pub(in crate::api) struct Completer<T> {
     shared: Arc<Shared<T>>,
 }
 
-impl<T> Finish<T> {
-    pub(in crate::api) fn with(self, result: Result<T>) {
+impl<T> Completer<T> {
+    pub(in crate::api) fn complete(self, result: Result<T>) {
         self.shared.finish(result);
     }
 
-    /// Whether the operation was cancelled.
     pub(in crate::api) fn is_cancelled(&self) -> bool {
         self.shared.cancelled.load(Ordering::Acquire)
     }
 }
 
-impl<T> Drop for Finish<T> {
+impl<T> Drop for Completer<T> {
     fn drop(&mut self) {
         let error = if std::thread::panicking() {
             panicked()
@@ -453,69 +446,73 @@ fn cancelled() -> Error {
 mod tests {
     use std::sync::mpsc;
 
+    use tokio::sync::oneshot;
+
     use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap()
     }
 
+    /// An operation that completes with the value that is sent.
+    fn pending_op(runtime: &Handle) -> (Op<i32>, oneshot::Sender<i32>) {
+        let (sender, value) = oneshot::channel();
+        (Op::spawn(runtime, async move { Ok(value.await.unwrap()) }), sender)
+    }
+
     #[test]
     fn waits_and_takes_once() {
         let runtime = runtime();
-        let (open, gate) = tokio::sync::oneshot::channel::<()>();
-        let op = Op::spawn(runtime.handle(), async move {
-            gate.await.map_err(|_| Error::internal("gate"))?;
-            Ok(7)
-        });
+        let (op, complete) = pending_op(runtime.handle());
         assert!(!op.is_ready());
         assert!(op.wait_for(Duration::from_millis(1)).is_none());
-        open.send(()).unwrap();
-        assert_eq!(op.wait_for(Duration::from_secs(30)).unwrap().unwrap(), 7);
+        complete.send(7).unwrap();
+        assert_eq!(op.wait_for(TIMEOUT).unwrap().unwrap(), 7);
         assert_eq!(op.take().unwrap().unwrap_err().kind(), Kind::InvalidArgument);
     }
 
     #[test]
-    fn who_cancels_does_not_run_the_callback_himself() {
+    fn cancel_runs_the_callback_on_another_thread() {
         let runtime = runtime();
-        let (op, _finish) = Op::<()>::joint(runtime.handle());
-        let (tell, told) = mpsc::channel();
-        op.on_ready(move || tell.send(std::thread::current().id()).unwrap());
+        let (op, _completer) = Op::<()>::batched(runtime.handle());
+        let (notify, notified) = mpsc::channel();
+        op.on_ready(move || notify.send(std::thread::current().id()).unwrap());
         op.cancel();
-        assert_ne!(told.recv().unwrap(), std::thread::current().id());
+        assert_ne!(notified.recv().unwrap(), std::thread::current().id());
         assert_eq!(op.wait().unwrap_err().kind(), Kind::Cancelled);
     }
 
     #[test]
-    fn what_must_not_get_lost_is_put_back_unless_it_is_taken() {
+    fn a_reclaimable_result_is_put_back_unless_taken() {
         let runtime = runtime();
-        let (say, back) = mpsc::channel();
-        let kept = |work: tokio::sync::oneshot::Receiver<i32>| {
-            let say = say.clone();
-            let work = async move { Ok((work.await.unwrap_or(0), ())) };
-            Op::spawn_kept(runtime.handle(), work, move |result| say.send(result).unwrap())
+        let (sender, reclaimed) = mpsc::channel();
+        let start = || {
+            let (sender, (complete, value)) = (sender.clone(), oneshot::channel::<i32>());
+            let work = async move { Ok((value.await.unwrap_or(0), ())) };
+            let put_back = move |result| sender.send(result).unwrap();
+            (Op::spawn_reclaimable(runtime.handle(), work, put_back), complete)
         };
-        // Given up before it is there, given up after, and taken.
-        let (open, gate) = tokio::sync::oneshot::channel();
-        let (tell, called) = mpsc::channel();
-        let op = kept(gate);
-        op.on_ready(move || tell.send(()).unwrap());
+        // Three cases: dropped before completion, dropped after completion, and taken.
+        let (notify, called) = mpsc::channel();
+        let (op, complete) = start();
+        op.on_ready(move || notify.send(()).unwrap());
         drop(op);
-        open.send(1).unwrap();
-        assert_eq!(back.recv_timeout(Duration::from_secs(30)), Ok(1));
-        called.recv_timeout(Duration::from_secs(30)).unwrap();
-        let (open, gate) = tokio::sync::oneshot::channel();
-        let op = kept(gate);
-        let (tell, called) = mpsc::channel();
-        op.on_ready(move || tell.send(()).unwrap());
-        open.send(2).unwrap();
-        called.recv_timeout(Duration::from_secs(30)).unwrap();
+        complete.send(1).unwrap();
+        assert_eq!(reclaimed.recv_timeout(TIMEOUT), Ok(1));
+        called.recv_timeout(TIMEOUT).unwrap();
+        let (op, complete) = start();
+        let (notify, called) = mpsc::channel();
+        op.on_ready(move || notify.send(()).unwrap());
+        complete.send(2).unwrap();
+        called.recv_timeout(TIMEOUT).unwrap();
         drop(op);
-        assert_eq!(back.try_recv(), Ok(2));
-        let (open, gate) = tokio::sync::oneshot::channel();
-        let op = kept(gate);
-        open.send(3).unwrap();
+        assert_eq!(reclaimed.try_recv(), Ok(2));
+        let (op, complete) = start();
+        complete.send(3).unwrap();
         assert_eq!(op.wait().unwrap(), 3);
-        assert!(back.try_recv().is_err());
+        assert!(reclaimed.try_recv().is_err());
     }
 
     #[test]
@@ -540,43 +537,39 @@ mod tests {
     #[test]
     fn calls_back_once_and_forbids_waiting_inside() {
         let runtime = runtime();
-        let (open, gate) = tokio::sync::oneshot::channel::<()>();
-        let op = Op::spawn(runtime.handle(), async move {
-            gate.await.map_err(|_| Error::internal("gate"))?;
-            Ok(())
-        });
-        let (say, heard) = mpsc::channel();
-        let late = say.clone();
+        let (op, complete) = pending_op(runtime.handle());
+        let (sender, receiver) = mpsc::channel();
+        let late = sender.clone();
         op.on_ready(move || {
             let inner = Op::ready(Ok(1));
-            say.send(inner.wait().unwrap_err().kind()).unwrap();
+            sender.send(inner.wait().unwrap_err().kind()).unwrap();
         });
-        open.send(()).unwrap();
-        assert_eq!(heard.recv_timeout(Duration::from_secs(30)).unwrap(), Kind::WouldDeadlock);
+        complete.send(0).unwrap();
+        assert_eq!(receiver.recv_timeout(TIMEOUT).unwrap(), Kind::WouldDeadlock);
         op.on_ready(move || late.send(Kind::Closed).unwrap());
-        assert_eq!(heard.recv().unwrap(), Kind::Closed);
+        assert_eq!(receiver.recv().unwrap(), Kind::Closed);
     }
 
     #[test]
-    fn a_panicking_callback_harms_nobody() {
+    fn a_callback_panic_is_contained() {
         let runtime = runtime();
-        let (open, gate) = tokio::sync::oneshot::channel::<()>();
+        let (complete, signal) = oneshot::channel::<()>();
         // The callback runs while the operation's own panic unwinds.
         let op: Op<()> = Op::spawn(runtime.handle(), async move {
-            drop(gate.await);
+            drop(signal.await);
             panic!("on purpose")
         });
         op.on_ready(|| panic!("on purpose, too"));
-        open.send(()).unwrap();
+        complete.send(()).unwrap();
         assert_eq!(op.wait().unwrap_err().kind(), Kind::Internal);
-        // On this thread, which may wait again afterwards.
+        // After an inline callback panics, this thread may still wait.
         Op::ready(Ok(1)).on_ready(|| panic!("on purpose, once more"));
         let op = Op::spawn(runtime.handle(), async { Ok(3) });
         assert_eq!(op.wait().unwrap(), 3);
     }
 
     #[test]
-    fn an_endless_wait_is_a_long_one() {
+    fn the_maximum_timeout_does_not_overflow() {
         let runtime = runtime();
         let op = Op::spawn(runtime.handle(), async { Ok(3) });
         assert_eq!(op.wait_for(Duration::MAX).unwrap().unwrap(), 3);

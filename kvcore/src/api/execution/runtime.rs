@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 
 use tokio::runtime::{Builder, EnterGuard, Handle};
 
-use super::callbacks::Row;
+use super::callbacks::CallbackQueue;
 use crate::api::process::fork;
 use crate::types::{Error, Kind, Result};
 
-/// How long the end of a runtime waits for work that cannot be interrupted.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a thread for work that blocks is kept without any. Such work goes to those threads in turn, and a
-/// node has some twenty times a second: were they kept for longer, they would never become fewer again.
-const SPARE: Duration = Duration::from_millis(100);
+/// How long shutdown waits for blocking tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Idle timeout of blocking threads. Tasks rotate among them, and a node spawns about twenty per second, so with a
+/// longer timeout the pool would never shrink.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
 
 /// Half as many threads as there are cores, up to a limit. The log, the storage and the host have threads of their own,
 /// and waking another worker costs more than it gains when all cores are busy.
@@ -24,7 +24,7 @@ pub(in crate::api) fn workers(limit: usize) -> usize {
     (std::thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, limit)
 }
 
-/// A runtime of one's own: its threads end when it is dropped, wherever that happens.
+/// An owned runtime that can be dropped on any thread, which shuts it down.
 pub(in crate::api) struct Runtime {
     inner: Option<tokio::runtime::Runtime>,
     handle: Handle,
@@ -32,21 +32,20 @@ pub(in crate::api) struct Runtime {
 }
 
 impl Runtime {
-    /// Starts `threads` threads under that name.
     pub(in crate::api) fn start(name: &'static str, threads: usize) -> Result<Arc<Runtime>> {
-        let callbacks = Row::default();
+        let callbacks = CallbackQueue::default();
         let inner = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name(name)
-            .thread_keep_alive(SPARE)
+            .thread_keep_alive(THREAD_KEEP_ALIVE)
             .on_thread_start(move || {
-                keep_pipes_quiet();
-                callbacks.adopt_thread();
+                block_sigpipe();
+                callbacks.set_current();
             })
             .enable_all()
             .build()
             .map_err(|error| {
-                Error::new(Kind::Internal, "threads cannot be started")
+                Error::new(Kind::Internal, "cannot start the runtime's threads")
                     .with("threads", threads)
                     .because(error)
             })?;
@@ -54,19 +53,20 @@ impl Runtime {
         Ok(Arc::new(Runtime { inner: Some(inner), handle, generation: fork::generation() }))
     }
 
-    /// The one runtime that thin clients share: made with the first, gone with the last. It is no
-    /// global that lives for ever, because such a one shows up in leak reports and hangs after fork.
+    /// The reference-counted runtime that thin clients share. A permanent global would show up in leak reports and
+    /// hang after a fork.
     pub(in crate::api) fn shared() -> Result<Arc<Runtime>> {
         // By fork generation: a child must not wait for a lock that a thread of its parent held.
         static SHARED: [Mutex<(u64, Weak<Runtime>)>; 8] =
             [const { Mutex::new((0, Weak::new())) }; 8];
-        fork::watch();
+        fork::install_handlers();
         let generation = fork::generation();
         let slot = SHARED.get(generation as usize % SHARED.len());
-        let mut shared = slot.and_then(|slot| slot.try_lock_for(PATIENCE)).ok_or_else(|| {
-            Error::new(Kind::Forked, "the process was forked while a client was being opened")
-        })?;
-        // What the parent left has no threads here.
+        let mut shared =
+            slot.and_then(|slot| slot.try_lock_for(SHUTDOWN_TIMEOUT)).ok_or_else(|| {
+                Error::new(Kind::Forked, "the process was forked while a client was being opened")
+            })?;
+        // A runtime inherited from the parent has no threads.
         if shared.0 == generation
             && let Some(runtime) = shared.1.upgrade()
         {
@@ -81,24 +81,22 @@ impl Runtime {
         &self.handle
     }
 
-    /// Ends the runtime, and waits that long for work that cannot be interrupted, unless somebody else still has
-    /// it. May block.
-    pub(in crate::api) fn end(self: Arc<Self>, patience: Duration) {
+    /// If this is the last reference, shuts the runtime down and blocks up to `timeout` for blocking tasks.
+    pub(in crate::api) fn shutdown(self: Arc<Self>, timeout: Duration) {
         if let Some(mut runtime) = Arc::into_inner(self)
             && let Some(inner) = runtime.inner.take()
         {
-            inner.shutdown_timeout(patience);
+            inner.shutdown_timeout(timeout);
         }
     }
 }
 
-/// Keeps a write to a link that the other side has closed from ending the host's process: a C program has
-/// not got SIGPIPE ignored, as those in Rust and Python have. The write fails all the same. What the host does
-/// with its signals, and its threads, stay as they are.
-pub(in crate::api) fn keep_pipes_quiet() {
-    let mut quiet = SigSet::empty();
-    quiet.add(Signal::SIGPIPE);
-    if let Err(error) = quiet.thread_block() {
+/// Blocks SIGPIPE on this thread, so a write to a closed connection fails instead of killing the process. Unlike Rust
+/// and Python, C programs do not ignore it by default. The host's handlers and threads are unaffected.
+pub(in crate::api) fn block_sigpipe() {
+    let mut signals = SigSet::empty();
+    signals.add(Signal::SIGPIPE);
+    if let Err(error) = signals.thread_block() {
         tracing::warn!(%error, "SIGPIPE is not blocked on a thread of the library");
     }
 }
@@ -122,7 +120,7 @@ impl Drop for Runtime {
         if Handle::try_current().is_ok() {
             runtime.shutdown_background();
         } else {
-            runtime.shutdown_timeout(PATIENCE);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 }
@@ -132,10 +130,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_closed_link_ends_no_host() {
+    fn sigpipe_is_blocked_only_on_runtime_threads() {
         let runtime = Runtime::start("distkv-test", 1).unwrap();
         let blocked = || SigSet::thread_get_mask().unwrap().contains(Signal::SIGPIPE);
-        assert!(!blocked(), "the host's own threads are its own");
+        assert!(!blocked(), "the host's signal mask must not change");
         let worker = runtime.handle().spawn(async move { blocked() });
         let helper = runtime.handle().spawn_blocking(blocked);
         let both = runtime.handle().block_on(async { (worker.await, helper.await) });
@@ -144,7 +142,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn threads_that_much_blocked_work_took_are_gone_soon_although_some_goes_on() {
+    fn the_blocking_pool_shrinks_after_a_burst_despite_light_load() {
         use std::fs;
         use std::sync::Barrier;
         use std::thread::sleep;
@@ -152,27 +150,27 @@ mod tests {
 
         use futures::future::join_all;
 
-        const CROWD: usize = 16;
+        const BURST: usize = 16;
         let runtime = Runtime::start("distkv-crowd", 1).unwrap();
         let threads = || {
             let tasks = fs::read_dir("/proc/self/task").unwrap();
             let names = tasks.filter_map(|task| fs::read(task.unwrap().path().join("comm")).ok());
             names.filter(|name| name == b"distkv-crowd\n").count()
         };
-        // Nobody passes before all are there at once.
-        let barrier = Arc::new(Barrier::new(CROWD));
-        let crowd = (0..CROWD).map(|_| {
+        // The barrier forces one thread per task.
+        let barrier = Arc::new(Barrier::new(BURST));
+        let burst = (0..BURST).map(|_| {
             let barrier = barrier.clone();
             runtime.handle().spawn_blocking(move || barrier.wait())
         });
-        runtime.handle().block_on(join_all(crowd));
-        assert!(threads() > CROWD, "{} threads", threads());
+        runtime.handle().block_on(join_all(burst));
+        assert!(threads() > BURST, "{} threads", threads());
 
-        let until = Instant::now() + Duration::from_secs(5);
-        while threads() > CROWD / 2 {
-            assert!(Instant::now() < until, "there are still {} threads", threads());
-            let some = runtime.handle().spawn_blocking(|| sleep(Duration::from_millis(20)));
-            runtime.handle().block_on(some).unwrap();
+        let deadline = Instant::now() + Duration::from_secs(5);
+        while threads() > BURST / 2 {
+            assert!(Instant::now() < deadline, "there are still {} threads", threads());
+            let task = runtime.handle().spawn_blocking(|| sleep(Duration::from_millis(20)));
+            runtime.handle().block_on(task).unwrap();
         }
     }
 }

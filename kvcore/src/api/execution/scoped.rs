@@ -21,7 +21,7 @@ impl<T: Send + 'static> Scoped<T> {
         Scoped { op: Some(op), generation: fork::generation() }
     }
 
-    /// Cancels it, and waits for its end where this thread may block. Returns a result that came first and was not taken.
+    /// Cancels the operation, and waits for it if this thread may block. Returns its result if it completed first.
     pub fn stop(&mut self) -> Option<T> {
         self.cancel().filter(|_| !on_library_thread())?.wait().ok()
     }

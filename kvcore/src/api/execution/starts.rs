@@ -1,4 +1,4 @@
-//! The starts of ephemeral nodes that are in progress.
+//! Tracks ephemeral nodes that are starting.
 //!
 //! Such a node gets replicas before its start returns, so an exit handler that closes only open handles would not drain it.
 
@@ -14,10 +14,10 @@ use crate::api::process::fork;
 use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, Result};
 
-/// A forked child may have inherited the list's lock, so it is not waited for any longer.
-const LOCK: Duration = Duration::from_secs(1);
+/// Bounds the wait for the list's lock, which a forked child may have inherited in a locked state.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to stop after its drain.
-const STOP: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(10);
 
 static STARTS: Mutex<Vec<std::sync::Weak<Start>>> = Mutex::new(Vec::new());
@@ -29,19 +29,20 @@ pub(in crate::api) struct Start {
     limit: Duration,
 }
 
-/// Makes the start of an ephemeral node known to [`cancel_ephemeral_starts`].
+/// Registers the start of an ephemeral node for [`cancel_ephemeral_starts`].
 pub(in crate::api) fn track<T: 'static>(
     options: &NodeOptions,
     work: BoxFuture<'static, Result<T>>,
 ) -> (BoxFuture<'static, Result<T>>, Option<Arc<Start>>) {
-    let Some(mut starts) = options.ephemeral.then(|| STARTS.try_lock_for(LOCK)).flatten() else {
+    let Some(mut starts) = options.ephemeral.then(|| STARTS.try_lock_for(LOCK_TIMEOUT)).flatten()
+    else {
         return (work, None);
     };
     let (work, abort) = abortable(work);
     let start = Arc::new(Start {
         abort,
         generation: fork::generation(),
-        limit: options.drain_limit() + STOP,
+        limit: options.drain_limit() + STOP_TIMEOUT,
     });
     starts.retain(|start| start.strong_count() > 0);
     starts.push(Arc::downgrade(&start));
@@ -51,7 +52,8 @@ pub(in crate::api) fn track<T: 'static>(
 
 /// For the exit handlers of bindings: cancels the starts of ephemeral nodes, and blocks until those have drained.
 pub fn cancel_ephemeral_starts() {
-    let (began, starts) = (Instant::now(), STARTS.try_lock_for(LOCK).map(|all| all.clone()));
+    let (began, starts) =
+        (Instant::now(), STARTS.try_lock_for(LOCK_TIMEOUT).map(|all| all.clone()));
     let own = starts.iter().flatten().filter_map(|start| start.upgrade());
     let own = Vec::from_iter(own.filter(|start| fork::check(start.generation).is_ok()));
     own.iter().for_each(|start| start.abort.abort());

@@ -5,35 +5,35 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::api::client::{Client, Entry};
-use crate::api::execution::op::{Finish, Op};
+use crate::api::execution::op::{Completer, Op};
 use crate::api::execution::runtime::enter;
 use crate::client::{self, Found, ReadResult, Waiter};
 use crate::types::{Freshness, Outcome, Result, Revision};
 
 /// Completes an operation with its result from a batch.
 struct Caller<T> {
-    finish: Finish<T>,
-    /// The call goes on if the last handle is dropped while it is in flight.
+    completer: Completer<T>,
+    /// Keeps the client open while the call is in flight.
     _client: Client,
 }
 
 impl Waiter for Caller<Revision> {
     fn has_given_up(&self) -> bool {
-        self.finish.is_cancelled()
+        self.completer.is_cancelled()
     }
 
     fn tell(self: Box<Self>, outcome: Result<Outcome>) {
-        self.finish.with(outcome.and_then(client::revision));
+        self.completer.complete(outcome.and_then(client::revision));
     }
 }
 
 impl Waiter<ReadResult> for Caller<Option<Entry>> {
     fn has_given_up(&self) -> bool {
-        self.finish.is_cancelled()
+        self.completer.is_cancelled()
     }
 
     fn tell(self: Box<Self>, result: Result<ReadResult>) {
-        self.finish.with(result.and_then(Found::of).map(Entry::of));
+        self.completer.complete(result.and_then(Found::of).map(Entry::of));
     }
 }
 
@@ -45,9 +45,10 @@ impl Client {
         timeout: Duration,
     ) -> std::result::Result<Op<Revision>, (Bytes, Bytes)> {
         let Ok(client) = self.opened() else { return Err(pair) };
-        let Some(_inside) = enter(self.runtime()) else { return Err(pair) };
-        let (put, finish) = Op::joint(self.runtime());
-        let waiter = || -> Box<dyn Waiter> { Box::new(Caller { finish, _client: self.clone() }) };
+        let Some(_entered) = enter(self.runtime()) else { return Err(pair) };
+        let (put, completer) = Op::batched(self.runtime());
+        let waiter =
+            || -> Box<dyn Waiter> { Box::new(Caller { completer, _client: self.clone() }) };
         put.hold(client.put_for(waiter, pair, timeout)?);
         Ok(put)
     }
@@ -59,10 +60,10 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> Option<Op<Option<Entry>>> {
-        let (client, _inside) = (self.opened().ok()?, enter(self.runtime())?);
-        let (get, finish) = Op::joint(self.runtime());
+        let (client, _entered) = (self.opened().ok()?, enter(self.runtime())?);
+        let (get, completer) = Op::batched(self.runtime());
         let waiter = || -> Box<dyn Waiter<ReadResult>> {
-            Box::new(Caller { finish, _client: self.clone() })
+            Box::new(Caller { completer, _client: self.clone() })
         };
         get.hold(client.get_for(waiter, key, freshness, timeout)?);
         Some(get)

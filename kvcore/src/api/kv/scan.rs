@@ -29,7 +29,7 @@ pub struct Scan {
     reverse: bool,
     /// Whether the prefix looks like a glob.
     is_glob: bool,
-    /// What was handed to somebody who did not take it.
+    /// Pairs that were fetched but not consumed.
     returned: Arc<parking_lot::Mutex<Vec<Pair>>>,
     consistency: Arc<parking_lot::Mutex<Option<Consistency>>>,
 }
@@ -41,11 +41,10 @@ impl Client {
     /// # Errors
     /// None at present; failures are reported by [`Scan::next`].
     pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
-        let (over, timeout) = self.parts();
         let is_glob = options.prefix.as_deref().is_some_and(Misuse::is_glob);
-        let query = options.query(timeout);
+        let query = options.query(self.default_timeout());
         let reverse = query.reverse;
-        let scan = Arc::new(Mutex::new(client::Scan::new(over, query)));
+        let scan = Arc::new(Mutex::new(client::Scan::new(self.inner(), query)));
         Ok(Scan {
             client: self.clone(),
             scan,
@@ -82,8 +81,8 @@ impl Scan {
         let (consistency, is_glob) = (Arc::clone(&self.consistency), self.is_glob);
         let work = async move {
             let mut scan = scan.lock_owned().await;
-            let again = std::mem::take(&mut *returned.lock());
-            let pairs = if again.is_empty() { scan.next().await? } else { again };
+            let pending = std::mem::take(&mut *returned.lock());
+            let pairs = if pending.is_empty() { scan.next().await? } else { pending };
             let is_first =
                 std::mem::replace(&mut *consistency.lock(), scan.consistency()).is_none();
             if is_glob && is_first && pairs.is_empty() {
@@ -92,14 +91,14 @@ impl Scan {
             Ok((pairs, scan))
         };
         let scan = self.clone();
-        self.client.start_kept(work, move |pairs| scan.give_back(pairs))
+        self.client.start_reclaimable(work, move |pairs| scan.give_back(pairs))
     }
 
     /// Pushes back unused pairs from the last page. They are returned next, in order.
     pub fn give_back(&self, pairs: impl IntoIterator<Item = Pair>) {
         let mut returned = self.returned.lock();
         returned.extend(pairs);
-        // A call that was given up early may have got its turn after the next one, and what comes after.
+        // An abandoned call may have run after its successor, so pages can come back out of order.
         returned.sort_by(|one, other| match self.reverse {
             true => other.key.cmp(&one.key),
             false => one.key.cmp(&other.key),

@@ -1,4 +1,4 @@
-//! Transactions, and the other operations of feature level 3 and on prefixes.
+//! Transactions, increments and prefix operations.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -119,8 +119,7 @@ impl Client {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             if options.condition()?.is_some() {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
+                return Err(Error::invalid_argument(
                     "increment does not accept a condition (if_revision, if_absent)",
                 ));
             }
@@ -133,9 +132,8 @@ impl Client {
     /// # Errors
     /// As [`Scan::next`](crate::api::Scan::next).
     pub fn count(&self, prefix: Bytes, options: CallOptions) -> Op<u64> {
-        let (freshness, timeout) = (options.freshness(), self.timeout(&options));
-        self.start(move |client| async move {
-            options.unconditional()?;
+        let freshness = options.freshness();
+        self.start_unconditional(options, move |client, timeout| async move {
             client.count(prefix, freshness, timeout).await
         })
     }
@@ -147,10 +145,18 @@ impl Client {
     /// `InvalidArgument` for an empty prefix without `allow_all`; `Timeout` if it failed after deleting some keys;
     /// otherwise as [`batch`](Client::batch).
     pub fn delete_prefix(&self, prefix: Bytes, allow_all: bool, options: CallOptions) -> Op<u64> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, Keep::Nothing, timeout).await
+        self.delete_prefix_except(Keep::Nothing, prefix, allow_all, options)
+    }
+
+    pub(in crate::api) fn delete_prefix_except(
+        &self,
+        keep: Keep,
+        prefix: Bytes,
+        allow_all: bool,
+        options: CallOptions,
+    ) -> Op<u64> {
+        self.start_unconditional(options, move |client, timeout| async move {
+            client.delete_prefix(prefix, allow_all, keep, timeout).await
         })
     }
 }
@@ -291,8 +297,7 @@ impl Transaction {
 fn linearizable(consistency: Consistency) -> Result<()> {
     match consistency {
         Consistency::Linearizable => Ok(()),
-        _ => Err(Error::new(
-            Kind::InvalidArgument,
+        _ => Err(Error::invalid_argument(
             "reads in a transaction are always linearizable; omit the consistency level",
         )),
     }

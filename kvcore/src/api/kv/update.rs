@@ -11,10 +11,10 @@ use crate::api::config::options::CallOptions;
 use crate::api::execution::callbacks;
 use crate::api::execution::op::{self, Op};
 use crate::types::expiry::TtlOptions;
-use crate::types::{Consistency, Error, Kind, Result, Revision};
+use crate::types::{Consistency, Error, Result, Revision};
 
-/// A value that was found, and where what is made of it goes.
-type Question = (Option<Entry>, oneshot::Sender<Option<Bytes>>);
+/// The current entry, and the channel for its new value.
+type ValueRequest = (Option<Entry>, oneshot::Sender<Option<Bytes>>);
 
 /// A read-modify-write that the caller drives step by step. Dropping it abandons the update.
 pub struct Update {
@@ -33,9 +33,9 @@ pub enum Step {
 
 struct State {
     update: Op<Option<Revision>>,
-    questions: mpsc::Receiver<Question>,
-    /// Where what is made of the last value goes.
-    answer: Option<oneshot::Sender<Option<Bytes>>>,
+    requests: mpsc::Receiver<ValueRequest>,
+    /// The reply channel of the last request.
+    reply: Option<oneshot::Sender<Option<Bytes>>>,
 }
 
 impl Client {
@@ -95,7 +95,7 @@ impl Client {
         ttl: TtlOptions,
         options: CallOptions,
     ) -> Op<Option<Revision>> {
-        let change = Apart::new(change);
+        let change = BlockingCallback::new(change);
         self.start_update(key, move |found| change.call(found), ttl, options)
     }
 
@@ -127,10 +127,10 @@ impl Client {
     ) -> Result<Option<Revision>> {
         op::may_wait()?;
         let update = self.begin_update_with(key, ttl, options);
-        let mut made = None;
+        let mut new_value = None;
         loop {
-            match update.next(made).wait()? {
-                Step::Found(found) => made = change(found)?,
+            match update.next(new_value).wait()? {
+                Step::Found(found) => new_value = change(found)?,
                 Step::Over(revision) => return Ok(revision),
             }
         }
@@ -144,16 +144,16 @@ impl Client {
 
     /// As [`begin_update`](Client::begin_update), for a key that expires.
     pub fn begin_update_with(&self, key: Bytes, ttl: TtlOptions, options: CallOptions) -> Update {
-        // There is one question at a time.
-        let (ask, questions) = mpsc::channel::<Question>(1);
-        let ask = move |found| {
-            let (answer, made) = oneshot::channel();
-            // Where nobody listens any more, the answer is dropped, and nothing is changed.
-            drop(ask.try_send((found, answer)));
-            async move { Ok(made.await.ok().flatten()) }
+        // At most one request is outstanding.
+        let (request, requests) = mpsc::channel::<ValueRequest>(1);
+        let request = move |found| {
+            let (reply, new_value) = oneshot::channel();
+            // If the `Update` is gone, this drops the reply channel, and nothing is written.
+            drop(request.try_send((found, reply)));
+            async move { Ok(new_value.await.ok().flatten()) }
         };
-        let update = self.start_update(key, ask, ttl, options);
-        let state = Arc::new(Mutex::new(State { update, questions, answer: None }));
+        let update = self.start_update(key, request, ttl, options);
+        let state = Arc::new(Mutex::new(State { update, requests, reply: None }));
         Update { client: self.clone(), state }
     }
 
@@ -170,8 +170,7 @@ impl Client {
         let (condition, timeout) = (options.condition(), self.timeout(&options));
         self.start(move |client| async move {
             if condition?.is_some() {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
+                return Err(Error::invalid_argument(
                     "update does not accept a condition (if_revision, if_absent)",
                 ));
             }
@@ -189,23 +188,23 @@ impl Update {
     /// otherwise the final result. The first call has no value to submit.
     ///
     /// # Errors
-    /// As [`Client::update`]; the update is over then.
-    pub fn next(&self, made: Option<Bytes>) -> Op<Step> {
+    /// As [`Client::update`]. An error ends the update.
+    pub fn next(&self, new_value: Option<Bytes>) -> Op<Step> {
         let state = Arc::clone(&self.state);
-        // A closed client may have nothing left to go on with.
+        // A closed client's runtime may have stopped.
         if let Some(error) = state.try_lock().ok().and_then(|state| state.update.error()) {
             return Op::ready(Err(error));
         }
-        self.client.go_on(async move {
+        self.client.spawn_continuation(async move {
             let mut state = state.lock().await;
-            if let Some(answer) = state.answer.take() {
-                // An answer that comes too late is not wanted: the update is over, and says why.
-                drop(answer.send(made));
+            if let Some(reply) = state.reply.take() {
+                // The send fails if the update has ended; its result is returned below.
+                drop(reply.send(new_value));
             }
-            let Some((found, answer)) = state.questions.recv().await else {
+            let Some((found, reply)) = state.requests.recv().await else {
                 return (&mut state.update).await.map(Step::Over);
             };
-            state.answer = Some(answer);
+            state.reply = Some(reply);
             Ok(Step::Found(found))
         })
     }
@@ -217,40 +216,41 @@ impl Drop for State {
     }
 }
 
-/// A function that is called, and dropped, on the thread for callbacks that may take their time.
-struct Apart<F: Send + 'static>(Option<Arc<parking_lot::Mutex<F>>>);
+/// A function that is called and dropped on the thread for blocking callbacks.
+struct BlockingCallback<F: Send + 'static>(Option<Arc<parking_lot::Mutex<F>>>);
 
-impl<F> Apart<F>
+impl<F> BlockingCallback<F>
 where
     F: FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
 {
-    fn new(function: F) -> Apart<F> {
-        Apart(Some(Arc::new(parking_lot::Mutex::new(function))))
+    fn new(function: F) -> BlockingCallback<F> {
+        BlockingCallback(Some(Arc::new(parking_lot::Mutex::new(function))))
     }
 
     fn call(
         &self,
         found: Option<Entry>,
     ) -> impl Future<Output = Result<Option<Bytes>>> + Send + 'static + use<F> {
-        let (answer, made) = oneshot::channel();
+        let (reply, new_value) = oneshot::channel();
         let function = self.0.clone();
-        callbacks::run_apart(Box::new(move || {
-            // Whoever has given up the update is not to be asked any more.
-            if let Some(function) = function.filter(|_| !answer.is_closed()) {
-                drop(answer.send((function.lock())(found)));
+        callbacks::run_on_callback_thread(Box::new(move || {
+            // Skip the call if the update was cancelled.
+            if let Some(function) = function.filter(|_| !reply.is_closed()) {
+                drop(reply.send((function.lock())(found)));
             }
         }));
         async move {
-            made.await
+            new_value
+                .await
                 .unwrap_or_else(|_| Err(Error::internal("the update callback did not return")))
         }
     }
 }
 
-impl<F: Send + 'static> Drop for Apart<F> {
+impl<F: Send + 'static> Drop for BlockingCallback<F> {
     fn drop(&mut self) {
         let function = self.0.take();
-        callbacks::run_apart(Box::new(move || drop(function)));
+        callbacks::run_on_callback_thread(Box::new(move || drop(function)));
     }
 }
 

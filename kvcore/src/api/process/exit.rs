@@ -12,7 +12,7 @@ use crate::engine::rocks::threads;
 type Handler = extern "C" fn(c_int, *mut c_void);
 
 /// Makes it safe to exit with an open database. Call it before opening one.
-pub(in crate::api) fn watch() {
+pub(in crate::api) fn install_handler() {
     #[cfg(feature = "rocksdb")]
     if has_destructors() {
         extern "C" fn end_if_open(status: c_int, argument: *mut c_void) {
@@ -20,8 +20,8 @@ pub(in crate::api) fn watch() {
                 end(status, argument);
             }
         }
-        static WATCHING: std::sync::Once = std::sync::Once::new();
-        WATCHING.call_once(|| {
+        static INSTALLED: std::sync::Once = std::sync::Once::new();
+        INSTALLED.call_once(|| {
             // Handlers run in reverse order, and that of the pools would wait for running compactions.
             threads::create_pools();
             register(end_if_open);

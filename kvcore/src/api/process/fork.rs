@@ -17,14 +17,14 @@ use crate::engine::rocks::threads;
 use crate::types::os::NotInherited;
 use crate::types::{Error, Kind, Result};
 
-static WATCHING: Once = Once::new();
+static INSTALLED: Once = Once::new();
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 /// Whether this process or an ancestor has opened a file-based engine.
 static ENGINE: AtomicBool = AtomicBool::new(false);
 
-/// Begins to notice forks, once in a process.
-pub(in crate::api) fn watch() {
-    WATCHING.call_once(|| {
+/// Installs the fork handlers, once per process.
+pub(in crate::api) fn install_handlers() {
+    INSTALLED.call_once(|| {
         // SAFETY: the child's handler only touches atomics and descriptors, unlocks a mutex that its thread holds and
         // registers an exit handler, all allowed there. The handlers belong to this library, which is never unloaded.
         let failed = unsafe { libc::pthread_atfork(Some(before), Some(in_parent), Some(in_child)) };
@@ -37,11 +37,11 @@ pub(in crate::api) fn watch() {
     });
 }
 
-/// Notes that a file-based engine is opened in this process.
+/// Records that a file-based engine is opened in this process.
 ///
 /// # Errors
 /// `Forked` if a parent had one open when it forked.
-pub(in crate::api) fn has_engine() -> Result<()> {
+pub(in crate::api) fn register_engine() -> Result<()> {
     ENGINE.store(true, Ordering::Release);
     #[cfg(feature = "rocksdb")]
     threads::check()?;
@@ -55,7 +55,7 @@ pub struct Process(u64);
 impl Process {
     /// The current process.
     pub fn current() -> Process {
-        watch();
+        install_handlers();
         Process(generation())
     }
 
@@ -65,14 +65,14 @@ impl Process {
     }
 }
 
-/// How many forks lie between the first process that used the library and this one.
+/// The number of forks between the first process that used the library and this one.
 pub(in crate::api) fn generation() -> u64 {
     GENERATION.load(Ordering::Acquire)
 }
 
-/// Checks that a handle was made in this very process.
-pub(in crate::api) fn check(made_in: u64) -> Result<()> {
-    if made_in == generation() {
+/// Checks that a handle was created in this process, not inherited through a fork.
+pub(in crate::api) fn check(created_in: u64) -> Result<()> {
+    if created_in == generation() {
         return Ok(());
     }
     Err(Error::new(

@@ -16,7 +16,7 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use super::fork;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 const QUEUE_RECORDS: usize = 1024;
 const MESSAGE_CHARS: usize = 4096;
@@ -69,10 +69,9 @@ impl Logs {
     /// `InvalidArgument` if the program has installed a `tracing` subscriber, which then gets the records.
     pub fn subscribe(level: LogLevel) -> Result<Logs> {
         static INSTALLED: OnceLock<bool> = OnceLock::new();
-        fork::watch();
+        fork::install_handlers();
         if !INSTALLED.get_or_init(|| tracing::subscriber::set_global_default(Capture).is_ok()) {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "the program already has a tracing subscriber; read the records there",
             ));
         }
@@ -103,7 +102,7 @@ impl Logs {
 
     /// Waits for the next record; `None` if interrupted, or once the subscription has ended and the queue is empty.
     pub fn next(&self) -> Option<LogRecord> {
-        Some(self.note_dropped(self.receiver.lock().recv().ok()??))
+        Some(self.append_drop_count(self.receiver.lock().recv().ok()??))
     }
 
     /// Takes the queued records without waiting.
@@ -113,11 +112,11 @@ impl Logs {
             .try_iter()
             .take(QUEUE_RECORDS)
             .flatten()
-            .map(|record| self.note_dropped(record))
+            .map(|record| self.append_drop_count(record))
             .collect()
     }
 
-    fn note_dropped(&self, mut record: LogRecord) -> LogRecord {
+    fn append_drop_count(&self, mut record: LogRecord) -> LogRecord {
         if let dropped @ 1.. = self.dropped.swap(0, Ordering::Relaxed) {
             record.message +=
                 &format!(" ({dropped} later records were dropped: the log handler is too slow)");

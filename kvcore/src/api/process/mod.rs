@@ -1,6 +1,6 @@
 //! The interface to the host process.
 //!
-//! - `fork` detects forks, and `exit` lets it end with an open node.
+//! - `fork` detects forks, and `exit` lets the process exit with an open node.
 //! - `system` provides its clocks and randomness.
 //! - `logs` passes log records to a host in another language.
 

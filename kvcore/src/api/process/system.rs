@@ -9,20 +9,20 @@ use rand::rngs::{StdRng, SysRng};
 use rand::{Rng, SeedableRng};
 
 use super::fork;
-use crate::types::{Clock, Entropy, Seam, os};
+use crate::types::{Clock, Entropy, Environment, os};
 
 /// The machine's clocks and the operating system's randomness.
 #[derive(Debug)]
 struct System;
 
-/// The seam of a program that runs for real.
-pub(in crate::api) fn seam() -> Seam {
-    Seam { clock: Arc::new(System), entropy: Arc::new(System) }
+/// The production environment.
+pub(in crate::api) fn environment() -> Environment {
+    Environment { clock: Arc::new(System), entropy: Arc::new(System) }
 }
 
 impl Clock for System {
     fn monotonic(&self) -> Duration {
-        // Boot time, because it goes on while the machine sleeps: a lease must not.
+        // Boot time includes suspend, so a lease expires while the machine sleeps.
         os::boot_time()
     }
 
@@ -59,11 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_goes_on_and_numbers_differ() {
-        let seam = seam();
-        let before = seam.clock.monotonic();
-        assert!(seam.clock.monotonic() >= before);
-        assert!(seam.clock.wall_ms() > 1_700_000_000_000);
-        assert_ne!(seam.next_u128(), seam.next_u128());
+    fn clocks_are_plausible_and_random_numbers_differ() {
+        let env = environment();
+        let before = env.clock.monotonic();
+        assert!(env.clock.monotonic() >= before);
+        assert!(env.clock.wall_ms() > 1_700_000_000_000);
+        assert_ne!(env.next_u128(), env.next_u128());
     }
 }

@@ -5,23 +5,24 @@ use futures::poll;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::client::Way;
+use crate::client::RoutingMode;
+use crate::client::batching::put_queue::MAX_PUTS;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::reply;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, Handler, Peer, convert};
-use crate::types::clock::still;
-use crate::types::{Command, Epoch, Limits};
+use crate::types::clock::frozen;
+use crate::types::{Change, Command, Epoch, Error, Limits};
 
-/// A node that says which values each call brings, and answers as many calls as it is let.
+/// A mock node that reports the values of each request, and sends one reply per permit in `replies`.
 struct Node {
-    asked: mpsc::UnboundedSender<Vec<Bytes>>,
-    answers: Arc<Semaphore>,
-    /// So many of the answers are lost.
+    requests: mpsc::UnboundedSender<Vec<Bytes>>,
+    replies: Arc<Semaphore>,
+    /// Each permit drops one reply.
     losses: Arc<Semaphore>,
     revision: AtomicU64,
     value_bytes: usize,
-    /// Dropped with each call.
+    /// Each request in flight holds a clone.
     call: Arc<()>,
 }
 
@@ -46,16 +47,15 @@ impl Handler for Node {
                 });
                 (values.collect(), Outcome::Batch { outcomes })
             }
-            delete @ Mutation::Delete { .. } => panic!("{delete:?}"),
             other => panic!("{other:?}"),
         };
         let too_large = values.iter().any(|value| value.len() > self.value_bytes);
-        self.asked.send(values).unwrap();
-        let (answers, losses, call) =
-            (self.answers.clone(), self.losses.clone(), self.call.clone());
+        self.requests.send(values).unwrap();
+        let (replies, losses, call) =
+            (self.replies.clone(), self.losses.clone(), self.call.clone());
         Box::pin(async move {
             let _call = call;
-            answers.acquire().await.unwrap().forget();
+            replies.acquire().await.unwrap().forget();
             if let Ok(loss) = losses.try_acquire() {
                 loss.forget();
                 return Err(Error::new(Kind::Timeout, "lost"));
@@ -71,31 +71,31 @@ impl Handler for Node {
 struct Setup {
     client: Client,
     ttl: Option<Duration>,
-    asked: mpsc::UnboundedReceiver<Vec<Bytes>>,
-    answers: Arc<Semaphore>,
+    requests: mpsc::UnboundedReceiver<Vec<Bytes>>,
+    replies: Arc<Semaphore>,
     losses: Arc<Semaphore>,
     call: Arc<()>,
 }
 
 impl Setup {
     fn new(value_bytes: usize) -> Setup {
-        let (tell, asked) = mpsc::unbounded_channel();
-        let [answers, losses] = [0, 0].map(|permits| Arc::new(Semaphore::new(permits)));
+        let (sender, requests) = mpsc::unbounded_channel();
+        let [replies, losses] = [0, 0].map(|permits| Arc::new(Semaphore::new(permits)));
         let call = Arc::new(());
         let node = Node {
-            asked: tell,
-            answers: answers.clone(),
+            requests: sender,
+            replies: replies.clone(),
             losses: losses.clone(),
             revision: AtomicU64::new(1),
             value_bytes,
             call: call.clone(),
         };
-        let way = Way::Here(Peer::local(Arc::new(node), Arc::new(Caller::default())));
-        let client = Client::new(way, Limits::default(), still::seam());
-        Setup { client, ttl: None, asked, answers, losses, call }
+        let routing = RoutingMode::Here(Peer::local(Arc::new(node), Arc::new(Caller::default())));
+        let client = Client::new(routing, Limits::default(), frozen::environment());
+        Setup { client, ttl: None, requests, replies, losses, call }
     }
 
-    /// A put that is under way or waits to be.
+    /// Starts a put and returns its pending future.
     async fn put(&self, value: &'static str) -> BoxFuture<'static, Result<Outcome>> {
         self.put_within(value, Duration::from_secs(60)).await
     }
@@ -108,150 +108,156 @@ impl Setup {
         let (client, ttl) = (self.client.clone(), self.ttl);
         let mut put = async move {
             let pair = (Bytes::from_static(b"k"), Bytes::from_static(value.as_bytes()));
-            let room = client.in_flight.take(1)?;
-            client.share(PartitionId(3), pair, ttl, room, timeout).await
+            let permit = client.in_flight.take(1)?;
+            client.put_batched(PartitionId(3), pair, ttl, permit, timeout).await
         }
         .boxed();
         assert!(poll!(&mut put).is_pending());
         put
     }
+
+    /// The values in the next request that the node receives.
+    async fn next_request(&mut self) -> Vec<Bytes> {
+        self.requests.recv().await.unwrap()
+    }
 }
 
 #[tokio::test]
-async fn puts_that_come_while_one_is_under_way_go_together() {
+async fn puts_are_batched_while_a_request_is_in_flight() {
     let mut setup = Setup::new(9);
     let first = setup.put("a").await;
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a"], "it waits for nobody");
-    let (second, given_up, third) =
+    assert_eq!(setup.next_request().await, ["a"], "the first put is sent immediately");
+    let (second, cancelled, third) =
         (setup.put("b").await, setup.put("c").await, setup.put("d").await);
-    drop(given_up);
-    setup.answers.add_permits(1);
+    drop(cancelled);
+    setup.replies.add_permits(1);
     assert_eq!(first.await.unwrap(), Outcome::Put { revision: 1 });
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "d"]);
-    setup.answers.add_permits(1);
+    assert_eq!(setup.next_request().await, ["b", "d"]);
+    setup.replies.add_permits(1);
     assert_eq!(third.await.unwrap(), Outcome::Put { revision: 3 });
     assert_eq!(second.await.unwrap(), Outcome::Put { revision: 2 });
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_given_up_is_not_sent_again() {
+async fn a_retry_omits_cancelled_puts() {
     let mut setup = Setup::new(9);
     let first = setup.put("a").await;
-    setup.asked.recv().await.unwrap();
-    let (second, given_up, third) =
+    setup.next_request().await;
+    let (second, cancelled, third) =
         (setup.put("b").await, setup.put("c").await, setup.put("d").await);
-    setup.answers.add_permits(1);
+    setup.replies.add_permits(1);
     first.await.unwrap();
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "c", "d"]);
-    drop(given_up);
+    assert_eq!(setup.next_request().await, ["b", "c", "d"]);
+    drop(cancelled);
     setup.losses.add_permits(1);
-    setup.answers.add_permits(2);
+    setup.replies.add_permits(2);
     assert_eq!(second.await.unwrap(), Outcome::Put { revision: 5 });
     assert_eq!(third.await.unwrap(), Outcome::Put { revision: 6 });
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "d"]);
+    assert_eq!(setup.next_request().await, ["b", "d"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_with_less_time_than_those_that_wait_does_not_wait() {
+async fn a_put_with_a_shorter_timeout_bypasses_the_batch() {
     let mut setup = Setup::new(9);
     let _first = setup.put("a").await;
-    setup.asked.recv().await.unwrap();
+    setup.next_request().await;
     let _second = setup.put("b").await;
-    let begun = Instant::now();
+    let started = Instant::now();
     let _short = setup.put_within("c", Duration::from_secs(1)).await;
-    assert_eq!(setup.asked.recv().await.unwrap(), ["c"]);
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(setup.next_request().await, ["c"]);
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test]
-async fn a_batch_that_is_full_goes_at_once() {
+async fn a_full_batch_is_sent_immediately() {
     let mut setup = Setup::new(9);
     let _first = setup.put("a").await;
-    setup.asked.recv().await.unwrap();
+    setup.next_request().await;
     let mut puts = Vec::new();
-    for _ in 0..=PUTS {
+    for _ in 0..=MAX_PUTS {
         puts.push(setup.put("b").await);
     }
-    assert_eq!(setup.asked.recv().await.unwrap().len(), PUTS);
+    assert_eq!(setup.next_request().await.len(), MAX_PUTS);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_hangs_holds_up_nobody_for_long() {
+async fn a_stalled_request_delays_later_puts_only_briefly() {
     let mut setup = Setup::new(9);
     let _hangs = setup.put("a").await;
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a"]);
-    let begun = Instant::now();
+    assert_eq!(setup.next_request().await, ["a"]);
+    let started = Instant::now();
     let _waits = setup.put("b").await;
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b"]);
-    assert!(begun.elapsed() < 2 * MAX_WAIT);
+    assert_eq!(setup.next_request().await, ["b"]);
+    assert!(started.elapsed() < 2 * MAX_WAIT);
 }
 
 #[tokio::test]
-async fn one_that_the_node_does_not_take_is_no_harm_to_the_others() {
+async fn a_rejected_put_does_not_fail_its_batch() {
     let mut setup = Setup::new(1);
     let first = setup.put("a").await;
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a"]);
+    assert_eq!(setup.next_request().await, ["a"]);
     let (small, large) = (setup.put("b").await, setup.put("too large").await);
-    setup.answers.add_permits(4);
+    setup.replies.add_permits(4);
     first.await.unwrap();
     small.await.unwrap();
     assert_eq!(large.await.unwrap_err().kind(), Kind::TooLarge);
 }
 
 #[tokio::test]
-async fn a_call_ends_when_all_have_given_up() {
+async fn a_request_is_aborted_when_all_callers_cancel() {
     let mut setup = Setup::new(9);
     let only = setup.put("a").await;
-    setup.asked.recv().await.unwrap();
-    assert_eq!(Arc::strong_count(&setup.call), 3, "the node, the call and this test have it");
+    setup.next_request().await;
+    assert_eq!(Arc::strong_count(&setup.call), 3, "held by the node, the request and this test");
     drop(only);
     while Arc::strong_count(&setup.call) > 2 {
         tokio::task::yield_now().await;
     }
 }
 
-/// Who notes what he is told.
-struct Note {
-    given_up: bool,
-    told: mpsc::UnboundedSender<Result<Outcome>>,
+/// Forwards its result to a channel.
+struct ChannelWaiter {
+    cancelled: bool,
+    results: mpsc::UnboundedSender<Result<Outcome>>,
 }
 
-impl Waiter for Note {
+impl Waiter for ChannelWaiter {
     fn has_given_up(&self) -> bool {
-        self.given_up
+        self.cancelled
     }
 
     fn tell(self: Box<Self>, outcome: Result<Outcome>) {
-        self.told.send(outcome).unwrap();
+        self.results.send(outcome).unwrap();
     }
 }
 
 #[tokio::test]
-async fn who_waits_without_a_task_is_told_as_well() {
+async fn waiters_without_a_task_receive_results() {
     let mut setup = Setup::new(9);
-    let (told, mut heard) = mpsc::unbounded_channel();
-    let put = |value: &'static str, given_up| {
-        let room = setup.client.in_flight.take(1).unwrap();
+    let client = setup.client.clone();
+    let (results, mut received) = mpsc::unbounded_channel();
+    let put = |value: &'static str, cancelled| {
+        let permit = client.in_flight.take(1).unwrap();
         let pair = (Bytes::from_static(b"k"), Bytes::from_static(value.as_bytes()));
-        let note = Box::new(Note { given_up, told: told.clone() });
-        setup.client.share_for(note, PartitionId(3), pair, room, Duration::from_secs(60))
+        let waiter = Box::new(ChannelWaiter { cancelled, results: results.clone() });
+        client.put_batched_for(waiter, PartitionId(3), pair, permit, Duration::from_secs(60))
     };
     let _first = put("a", false);
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a"]);
+    assert_eq!(setup.next_request().await, ["a"]);
     let _next = [put("b", false), put("c", true), put("d", false)];
-    setup.answers.add_permits(1);
-    assert_eq!(heard.recv().await.unwrap().unwrap(), Outcome::Put { revision: 1 });
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "d"]);
+    setup.replies.add_permits(1);
+    assert_eq!(received.recv().await.unwrap().unwrap(), Outcome::Put { revision: 1 });
+    assert_eq!(setup.next_request().await, ["b", "d"]);
     let last = put("e", false);
-    // Two are under way, one waits; he who has given up is told first.
-    assert!(heard.recv().await.unwrap().is_err());
+    // Two puts are in flight and one is queued. The cancelled put completes first.
+    assert!(received.recv().await.unwrap().is_err());
     drop(last);
-    assert_eq!(heard.recv().await.unwrap().unwrap_err().kind(), Kind::Cancelled);
-    setup.client.close();
+    assert_eq!(received.recv().await.unwrap().unwrap_err().kind(), Kind::Cancelled);
+    client.close();
     for _ in 0..2 {
-        assert_eq!(heard.recv().await.unwrap().unwrap_err().kind(), Kind::Cancelled);
+        assert_eq!(received.recv().await.unwrap().unwrap_err().kind(), Kind::Cancelled);
     }
-    assert_eq!(setup.client.in_flight.used(), 0);
+    assert_eq!(client.in_flight.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -259,36 +265,36 @@ async fn batches_to_a_distant_node_are_pipelined() {
     let mut setup = Setup::new(9);
     for _ in 0..4 {
         let put = setup.put("measured").await;
-        setup.asked.recv().await.unwrap();
+        setup.next_request().await;
         tokio::time::advance(Duration::from_millis(40)).await;
-        setup.answers.add_permits(1);
+        setup.replies.add_permits(1);
         put.await.unwrap();
     }
-    let (begun, _unanswered) = (Instant::now(), setup.put("a").await);
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a"]);
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    let (started, _unanswered) = (Instant::now(), setup.put("a").await);
+    assert_eq!(setup.next_request().await, ["a"]);
+    assert_eq!(started.elapsed(), Duration::ZERO);
     let _next = (setup.put("b").await, setup.put("c").await);
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "c"]);
-    assert_eq!(begun.elapsed(), Duration::from_millis(5));
+    assert_eq!(setup.next_request().await, ["b", "c"]);
+    assert_eq!(started.elapsed(), Duration::from_millis(5));
 }
 
 #[tokio::test(start_paused = true)]
-async fn puts_with_a_ttl_share_a_request_whose_retry_omits_the_cancelled() {
+async fn puts_with_a_ttl_are_batched_and_retries_omit_cancelled_ones() {
     let mut setup = Setup { ttl: Some(MAX_WAIT), ..Setup::new(9) };
     let (cancelled, second) = (setup.put("a").await, setup.put("b").await);
-    assert_eq!(setup.asked.recv().await.unwrap(), ["a", "b"]);
+    assert_eq!(setup.next_request().await, ["a", "b"]);
     drop(cancelled);
     setup.losses.add_permits(1);
-    setup.answers.add_permits(2);
+    setup.replies.add_permits(2);
     assert_eq!(second.await.unwrap(), Outcome::Put { revision: 3 });
-    assert_eq!(setup.asked.recv().await.unwrap(), ["b"]);
+    assert_eq!(setup.next_request().await, ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn puts_with_a_ttl_go_alone_to_an_older_node() {
+async fn puts_with_a_ttl_are_sent_unbatched_to_an_older_node() {
     let setup = Setup { ttl: Some(MAX_WAIT), ..Setup::new(9) };
     let puts = [setup.put("old").await, setup.put("b").await];
-    setup.answers.add_permits(2);
+    setup.replies.add_permits(2);
     let outcomes = futures::future::try_join_all(puts).await.unwrap();
     assert_eq!(outcomes, [1, 2].map(|revision| Outcome::Put { revision }));
 }

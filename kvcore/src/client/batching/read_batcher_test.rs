@@ -1,5 +1,6 @@
 //! Tests of read batching, against a scripted node on a loopback socket.
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::join_all;
 use tokio::net::TcpListener;
@@ -7,8 +8,8 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::rpc::message::request;
 use crate::rpc::{Caller, Handler, Identity, Pool};
-use crate::types::clock::still;
-use crate::types::{ClusterId, Consistency, Limits};
+use crate::types::clock::frozen;
+use crate::types::{ClusterId, Consistency, Freshness, Limits, NodeId};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,13 +30,10 @@ impl Handler for Node {
             let member =
                 message::Member { node: 1, address: self.address.clone(), ..Default::default() };
             let routes = message::Routes {
-                rules: Default::default(),
                 cluster: convert::cluster_bytes(Some(ClusterId(1))),
                 epoch: 1,
                 partitions: 2,
                 leaders: vec![1, 1],
-                holders: Vec::new(),
-                leaves: Vec::new(),
                 members: vec![member],
                 ..Default::default()
             };
@@ -88,11 +86,13 @@ impl Setup {
             cluster: Some(ClusterId(1)),
             address: address.clone(),
         };
-        let server = Pool::new(identity, Some(node.clone()), &Limits::default(), still::seam());
+        let server =
+            Pool::new(identity, Some(node.clone()), &Limits::default(), frozen::environment());
         server.serve(listener, None).unwrap();
-        let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
+        let pool = Pool::new(Identity::default(), None, &Limits::default(), frozen::environment());
         let router = Router::connect(pool, vec![address], TIMEOUT).await.unwrap();
-        let client = Client::new(Way::Routed(router), Limits::default(), still::seam());
+        let client =
+            Client::new(RoutingMode::Routed(router), Limits::default(), frozen::environment());
         Setup { client, node, _server: server }
     }
 
@@ -126,7 +126,7 @@ impl Setup {
 }
 
 #[tokio::test]
-async fn concurrent_gets_share_requests_and_a_lone_one_is_a_plain_get() {
+async fn concurrent_gets_are_batched_and_a_single_get_is_not() {
     let setup = Setup::new(None).await;
     setup.get_all(&["a"]).await;
     assert_eq!(setup.requests(), [(false, 1)]);
@@ -146,7 +146,7 @@ async fn a_batch_has_one_consistency_level() {
 }
 
 #[tokio::test]
-async fn what_a_batch_leaves_unanswered_is_sent_alone() {
+async fn reads_unanswered_by_a_batch_are_resent_individually() {
     let setup = Setup::new(None).await;
     setup.get_all(&["a", "alone", "b"]).await;
     assert_eq!(setup.node.requests.lock().last(), Some(&(false, vec!["alone".into()])));
@@ -187,10 +187,10 @@ async fn stalled_requests_do_not_block_later_gets_and_end_when_cancelled() {
 async fn each_get_of_a_batch_keeps_its_own_timeout() {
     let setup = Setup::new(None).await;
     let get = |key, timeout| setup.get(key, Freshness::default(), timeout);
-    let (short, long) = tokio::join!(get("hang", SHORTEST), get("a", TIMEOUT));
+    let (short, long) = tokio::join!(get("hang", MIN_TIMEOUT), get("a", TIMEOUT));
     let error = short.unwrap_err();
     assert!(
-        retry::again(error.kind()) && error.to_string().contains("timeout_ms=`100`"),
+        retry::is_retryable(error.kind()) && error.to_string().contains("timeout_ms=`100`"),
         "{error}"
     );
     long.unwrap();

@@ -1,4 +1,4 @@
-//! Limits the read requests in flight to one node, so that further reads gather into batches.
+//! Limits the read requests in flight to one node, so that further reads accumulate into batches.
 //!
 //! A few concurrent reads are sent at once, for the lowest latency. Under a heavier load only one request is in flight,
 //! which makes the batches as large as possible.
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const REQUESTS: usize = 4;
 /// A batch of this many reads is the sign of a heavy load.
 const LARGE_BATCH: usize = 8;
-/// How long a request or a large batch counts. So a stalled request delays later reads only once.
+/// How long a request or a large batch affects the window, so a stalled request delays later reads only once.
 const PERIOD: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -57,8 +57,8 @@ impl Window {
         }
     }
 
-    /// Notes the size of a batch that is being sent.
-    pub(in crate::client) fn note_batch(&self, reads: usize) {
+    /// Records the size of a batch that is being sent.
+    pub(in crate::client) fn record_batch(&self, reads: usize) {
         if reads >= LARGE_BATCH {
             self.state.lock().large_batch = Some(Instant::now());
         }
@@ -88,7 +88,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slot_is_free_when_its_request_ends_or_stalls() {
-        let (window, begun) = (Arc::<Window>::default(), Instant::now());
+        let (window, started) = (Arc::<Window>::default(), Instant::now());
         let mut slots = fill(&window);
         assert_eq!(slots.len(), REQUESTS);
         let mut waiting = window.enter().boxed();
@@ -96,17 +96,17 @@ mod tests {
         slots.pop();
         slots.push(waiting.now_or_never().unwrap());
         let _later = (window.enter().await, fill(&window));
-        assert_eq!(begun.elapsed(), PERIOD);
+        assert_eq!(started.elapsed(), PERIOD);
         drop(slots);
-        assert!(fill(&window).is_empty(), "the end of a stalled request frees no other's slot");
+        assert!(fill(&window).is_empty(), "a stalled request must not free another slot");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_large_batch_narrows_the_window_for_a_while() {
         let window = Arc::<Window>::default();
-        window.note_batch(LARGE_BATCH - 1);
+        window.record_batch(LARGE_BATCH - 1);
         assert_eq!(fill(&window).len(), REQUESTS);
-        window.note_batch(LARGE_BATCH);
+        window.record_batch(LARGE_BATCH);
         assert_eq!(fill(&window).len(), 1);
         tokio::time::advance(PERIOD).await;
         assert_eq!(fill(&window).len(), REQUESTS);

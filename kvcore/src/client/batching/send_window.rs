@@ -12,78 +12,79 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// So many calls of a convoy leave as they come.
-const FEW: usize = 8;
-/// How long the next convoy waits for one.
-const LONGEST: Duration = Duration::from_millis(20);
+/// The number of requests per round that are sent without waiting.
+const BURST: usize = 8;
+/// The maximum wait for a round to complete.
+const MAX_WAIT: Duration = Duration::from_millis(20);
 
-/// The convoys of a client, one after the other. Cheap to clone.
+/// Admits a client's requests in successive rounds. Cheap to clone.
 #[derive(Clone, Default)]
-pub(in crate::client) struct Convoys(Arc<Inner>);
+pub(in crate::client) struct SendWindow(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    convoy: Mutex<Convoy>,
-    over: Notify,
+    round: Mutex<Round>,
+    completed: Notify,
 }
 
-struct Convoy {
+struct Round {
     number: u64,
-    begun: Instant,
-    /// Calls that have left with it, and those of them that are not back.
-    left: usize,
-    out: usize,
+    started: Instant,
+    /// Requests sent in this round.
+    sent: usize,
+    in_flight: usize,
 }
 
-impl Default for Convoy {
-    fn default() -> Convoy {
-        Convoy { number: 0, begun: Instant::now(), left: 0, out: 0 }
+impl Default for Round {
+    fn default() -> Round {
+        Round { number: 0, started: Instant::now(), sent: 0, in_flight: 0 }
     }
 }
 
-/// A call's place in a convoy, to be kept until it is back.
-pub(in crate::client) struct Place {
-    convoys: Convoys,
+/// Held while a request is in flight.
+pub(in crate::client) struct Slot {
+    window: SendWindow,
     number: u64,
 }
 
-impl Convoys {
-    /// Returns when a call may leave.
-    pub(in crate::client) async fn leave(&self) -> Place {
+impl SendWindow {
+    /// Waits until a request may be sent.
+    pub(in crate::client) async fn acquire(&self) -> Slot {
         let mut missed = None;
         loop {
-            let over = self.0.over.notified();
+            let completed = self.0.completed.notified();
             let end = {
-                let mut convoy = self.0.convoy.lock();
+                let mut round = self.0.round.lock();
                 let now = Instant::now();
-                if convoy.out == 0 || now >= convoy.begun + LONGEST {
-                    *convoy = Convoy { number: convoy.number + 1, begun: now, left: 0, out: 0 };
+                if round.in_flight == 0 || now >= round.started + MAX_WAIT {
+                    *round =
+                        Round { number: round.number + 1, started: now, sent: 0, in_flight: 0 };
                 }
-                let number = convoy.number;
-                if convoy.left < FEW || missed.is_some_and(|missed| missed < number) {
-                    convoy.left += 1;
-                    convoy.out += 1;
-                    return Place { convoys: self.clone(), number };
+                let number = round.number;
+                if round.sent < BURST || missed.is_some_and(|missed| missed < number) {
+                    round.sent += 1;
+                    round.in_flight += 1;
+                    return Slot { window: self.clone(), number };
                 }
                 missed.get_or_insert(number);
-                convoy.begun + LONGEST
+                round.started + MAX_WAIT
             };
-            if tokio::time::timeout_at(end, over).await.is_ok() {
-                // Whoever was just answered may have another call that should come along.
+            if tokio::time::timeout_at(end, completed).await.is_ok() {
+                // Let callers that just got a reply add their next request to this round.
                 tokio::task::yield_now().await;
             }
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut convoy = self.convoys.0.convoy.lock();
-        if convoy.number == self.number {
-            convoy.out -= 1;
-            if convoy.out == 0 {
-                drop(convoy);
-                self.convoys.0.over.notify_waiters();
+        let mut round = self.window.0.round.lock();
+        if round.number == self.number {
+            round.in_flight -= 1;
+            if round.in_flight == 0 {
+                drop(round);
+                self.window.0.completed.notify_waiters();
             }
         }
     }
@@ -96,38 +97,38 @@ mod tests {
 
     use super::*;
 
-    fn leave_few(convoys: &Convoys) -> Vec<Place> {
-        let leave = || convoys.leave().now_or_never().expect("few leave as they come");
-        std::iter::repeat_with(leave).take(FEW).collect()
+    fn acquire_burst(window: &SendWindow) -> Vec<Slot> {
+        let acquire = || window.acquire().now_or_never().expect("the first requests do not wait");
+        std::iter::repeat_with(acquire).take(BURST).collect()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn those_who_came_meanwhile_leave_together_when_all_are_back() {
-        let convoys = Convoys::default();
-        let mut out = leave_few(&convoys);
-        let mut next = Box::pin(join_all((0..2 * FEW).map(|_| convoys.leave())));
-        while let Some(place) = out.pop() {
-            assert!(next.as_mut().now_or_never().is_none(), "{} are out", out.len() + 1);
-            drop(place);
+    async fn waiting_requests_are_sent_together_when_the_round_completes() {
+        let window = SendWindow::default();
+        let mut in_flight = acquire_burst(&window);
+        let mut next = Box::pin(join_all((0..2 * BURST).map(|_| window.acquire())));
+        while let Some(slot) = in_flight.pop() {
+            assert!(next.as_mut().now_or_never().is_none(), "{} in flight", in_flight.len() + 1);
+            drop(slot);
         }
-        let begun = Instant::now();
-        let places = next.await;
-        assert_eq!(begun.elapsed(), Duration::ZERO);
-        assert!(convoys.leave().now_or_never().is_none(), "{} are out", places.len());
+        let started = Instant::now();
+        let slots = next.await;
+        assert_eq!(started.elapsed(), Duration::ZERO);
+        assert!(window.acquire().now_or_never().is_none(), "{} in flight", slots.len());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_hangs_holds_up_one_convoy_for_a_moment() {
-        let convoys = Convoys::default();
-        let begun = Instant::now();
-        let hanging = leave_few(&convoys).pop();
-        let next = convoys.leave().await;
-        assert_eq!(begun.elapsed(), LONGEST);
-        // What is not back belongs to a convoy that is over.
+    async fn a_stalled_request_delays_only_one_round() {
+        let window = SendWindow::default();
+        let started = Instant::now();
+        let hanging = acquire_burst(&window).pop();
+        let next = window.acquire().await;
+        assert_eq!(started.elapsed(), MAX_WAIT);
+        // The stalled request belongs to an expired round.
         drop(next);
-        drop(leave_few(&convoys));
+        drop(acquire_burst(&window));
         drop(hanging);
-        drop(leave_few(&convoys));
-        assert_eq!(begun.elapsed(), LONGEST);
+        drop(acquire_burst(&window));
+        assert_eq!(started.elapsed(), MAX_WAIT);
     }
 }

@@ -13,16 +13,16 @@ use crate::types::{Outcome, Result};
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
 
 /// The task that sends a batch. It is aborted when the last of its callers drops it.
-pub struct Sending(AbortHandle);
+pub struct BatchTask(AbortHandle);
 
-impl Sending {
+impl BatchTask {
     /// Takes a boxed future, because Tokio compiles task code for each type that is spawned.
-    pub(in crate::client) fn spawn(sent: BoxFuture<'static, ()>) -> Arc<Sending> {
-        Arc::new(Sending(tokio::spawn(sent).abort_handle()))
+    pub(in crate::client) fn spawn(task: BoxFuture<'static, ()>) -> Arc<BatchTask> {
+        Arc::new(BatchTask(tokio::spawn(task).abort_handle()))
     }
 }
 
-impl Drop for Sending {
+impl Drop for BatchTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -37,25 +37,25 @@ pub trait Waiter<T = Outcome>: Send + Sync {
     fn tell(self: Box<Self>, outcome: Result<T>);
 }
 
-/// Where a result goes.
-pub(in crate::client) enum Answer<T> {
+/// Delivers a result to its caller.
+pub(in crate::client) enum Responder<T> {
     Task(oneshot::Sender<Result<T>>),
     Waiter(Box<dyn Waiter<T>>),
 }
 
-impl<T> Answer<T> {
+impl<T> Responder<T> {
     pub(in crate::client) fn is_closed(&self) -> bool {
         match self {
-            Answer::Task(task) => task.is_closed(),
-            Answer::Waiter(waiter) => waiter.has_given_up(),
+            Responder::Task(task) => task.is_closed(),
+            Responder::Waiter(waiter) => waiter.has_given_up(),
         }
     }
 
     /// Returns when the caller has cancelled the call.
     pub(in crate::client) async fn closed(&mut self) {
         match self {
-            Answer::Task(task) => task.closed().await,
-            Answer::Waiter(waiter) => {
+            Responder::Task(task) => task.closed().await,
+            Responder::Waiter(waiter) => {
                 while !waiter.has_given_up() {
                     tokio::time::sleep(CANCEL_CHECK).await;
                 }
@@ -65,9 +65,9 @@ impl<T> Answer<T> {
 
     pub(in crate::client) fn send(self, outcome: Result<T>) {
         match self {
-            // The caller may have gone.
-            Answer::Task(task) => drop(task.send(outcome)),
-            Answer::Waiter(waiter) => waiter.tell(outcome),
+            // The caller may have cancelled.
+            Responder::Task(task) => drop(task.send(outcome)),
+            Responder::Waiter(waiter) => waiter.tell(outcome),
         }
     }
 }

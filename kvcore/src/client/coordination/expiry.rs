@@ -19,8 +19,8 @@ use crate::types::expiry::{Expiry, Fence, Ttl, check_ttl};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Revision};
 
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 64;
+/// Partitions queried concurrently.
+const CONCURRENCY: usize = 64;
 
 impl Client {
     /// As [`commit`](Client::commit), if the lock is still held.
@@ -51,15 +51,15 @@ impl Client {
         if let (Change::Put { key, value }, Expiry::After(ttl), None, None) =
             (&change, expiry, &fence, if_revision)
             && self.background.batches_ttls.load(Ordering::Relaxed)
-            && batcher::takes(key, value)
+            && batcher::is_batchable(key, value)
             && let Some(partition) = self.layout.leaf_of(key)
         {
             self.limits.check_key(key)?;
             self.limits.check_value(value)?;
             check_ttl(ttl)?;
-            let (pair, room) =
+            let (pair, permit) =
                 ((key.clone(), value.clone()), self.in_flight.take(change.weight())?);
-            return self.share(partition, pair, Some(ttl), room, timeout).await;
+            return self.put_batched(partition, pair, Some(ttl), permit, timeout).await;
         }
         let condition = if_revision.map(|revision| Check::revision(change.key().clone(), revision));
         let part =
@@ -108,22 +108,14 @@ impl Client {
         for (index, key) in keys.into_iter().enumerate() {
             groups.entry(layout.leaf_of(&key)).or_default().extend([(index, key)]);
         }
-        let (indexes, steps): (Vec<_>, _) = (groups.into_iter())
-            .map(|(partition, (indexes, keys))| {
-                (
-                    indexes,
-                    (
-                        partition,
-                        Step::ReadTtls(message::ReadTtls {
-                            partition: partition.0.into(),
-                            keys,
-                            consistency: freshness.consistency.number(),
-                            nearest: freshness.nearest,
-                        }),
-                    ),
-                )
-            })
-            .unzip();
+        let (mut indexes, mut steps) =
+            (Vec::with_capacity(groups.len()), Vec::with_capacity(groups.len()));
+        let (consistency, nearest) = (freshness.consistency.number(), freshness.nearest);
+        for (leaf, (positions, keys)) in groups {
+            let read = message::ReadTtls { partition: leaf.0.into(), keys, consistency, nearest };
+            indexes.push(positions);
+            steps.push((leaf, Step::ReadTtls(read)));
+        }
         for (indexes, result) in
             indexes.into_iter().zip(self.steps(steps, freshness, timeout).await?)
         {
@@ -145,13 +137,13 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Outcome>> {
         async move {
-            let _room = self.in_flight.take(command.weight())?;
-            self.settle(Some(partition), Mutation::Coordinate(command), timeout).await
+            let _permit = self.in_flight.take(command.weight())?;
+            self.submit(Some(partition), Mutation::Coordinate(command), timeout).await
         }
         .boxed()
     }
 
-    /// Runs steps that can be repeated, each at its partition, and returns their results in order.
+    /// Runs idempotent steps, each at its partition, and returns their results in order.
     pub(in crate::client) fn steps(
         &self,
         steps: Vec<(PartitionId, Step)>,
@@ -160,11 +152,9 @@ impl Client {
     ) -> BoxFuture<'_, Result<Vec<Option<executed::Result>>>> {
         let mut results = stream::iter(steps)
             .map(move |(partition, step)| {
-                let operation = Some(convert::coordinate(step));
-                let execute = message::Execute { operation, ..message::Execute::default() };
-                self.execute(Some(partition), execute, freshness, timeout)
+                self.execute(Some(partition), convert::coordinate(step).into(), freshness, timeout)
             })
-            .buffered(AT_ONCE);
+            .buffered(CONCURRENCY);
         async move {
             let mut all = Vec::new();
             while let Some(executed) = results.next().await {

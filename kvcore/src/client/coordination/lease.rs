@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::renewal::{Holder, Renewal, Renewed};
+use super::holder::{Holder, Renewal, Resource};
 use crate::client::operations::{Client, unexpected};
 use crate::client::transaction::commit::nothing_applied;
 use crate::rpc::convert;
@@ -23,14 +23,14 @@ impl Client {
         renewal: Renewal,
         timeout: Duration,
     ) -> Result<(LeaseId, Holder)> {
-        let mut sent = self.seam.clock.monotonic();
+        let mut sent = self.env.clock.monotonic();
         let lease = self.grant_lease(ttl, timeout).await?;
-        let now = self.seam.clock.monotonic();
+        let now = self.env.clock.monotonic();
         if renewal.is_due_at_start(ttl, now.saturating_sub(sent)) {
             self.renew_lease(lease, timeout).await?;
             sent = now;
         }
-        Ok((lease, Holder::start(self, Renewed::Lease(lease), ttl, renewal, sent)))
+        Ok((lease, self.start_holder(Resource::Lease(lease), ttl, renewal, sent)))
     }
 
     /// Creates a lease that the caller renews.
@@ -40,7 +40,7 @@ impl Client {
     pub async fn grant_lease(&self, ttl: Duration, timeout: Duration) -> Result<LeaseId> {
         check_renewed_ttl(ttl)?;
         // It fits a signed integer, which some languages prefer.
-        let lease = LeaseId((self.seam.entropy.next_u64() >> 1).max(1));
+        let lease = LeaseId((self.env.entropy.next_u64() >> 1).max(1));
         let home = lease.home(&self.layout(timeout).await.map_err(nothing_applied)?);
         self.coordinate(home, Coordination::Lease(lease, LeaseStep::Grant(ttl)), timeout).await?;
         Ok(lease)
@@ -75,10 +75,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Option<executed::Result>> {
         let home = lease.home(&self.layout(timeout).await?);
-        Ok(self
-            .steps(vec![(home, convert::lease_call(lease, action))], Freshness::default(), timeout)
-            .await?
-            .pop()
-            .flatten())
+        let steps = vec![(home, convert::lease_call(lease, action))];
+        Ok(self.steps(steps, Freshness::default(), timeout).await?.pop().flatten())
     }
 }

@@ -1,7 +1,7 @@
 //! Acquires locks. A lock is a key with a TTL, and its revision is the fencing token.
 //!
-//! A request without an answer may have acquired the lock. It is therefore sent again with the same sequence number, so that
-//! the partition repeats its answer. A new request would wait for a lock that nobody renews or releases.
+//! A request without a reply may have acquired the lock. It is therefore retried with the same sequence number, so that
+//! the partition returns its cached result. A new request would wait for an orphaned lock.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use futures::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::renewal::{Holder, Renewal, Renewed};
+use super::holder::{Holder, Renewal, Resource};
 use crate::client::operations::{Client, revision};
-use crate::client::session::UnderWay;
+use crate::client::session::PendingCommand;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Fence, check_renewed_ttl};
 use crate::types::transaction::Priority;
-use crate::types::{Error, Kind, Mutation, Result, Room};
+use crate::types::{Error, Kind, MemoryPermit, Mutation, Result};
 
-/// The longest that one request waits at the leader.
+/// The maximum wait of one request at the leader.
 const WAIT: Duration = Duration::from_secs(1);
-/// The pause after a try that failed for another reason than a holder.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The longest that a request is repeated after its caller has left. Partitions keep answers for about this long.
-const CLEANUP: Duration = Duration::from_secs(300);
+/// The backoff after a failure other than a held lock.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a request is retried after its caller has cancelled. Partitions cache results for about this long.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Request {
     key: Bytes,
@@ -36,14 +36,14 @@ struct Request {
 
 /// A command that may have acquired the lock.
 struct Unanswered {
-    under_way: UnderWay,
+    pending: PendingCommand,
     /// When it was first sent, on the monotonic clock.
     sent: Duration,
-    _room: Room,
+    _permit: MemoryPermit,
 }
 
 impl Client {
-    /// Acquires a lock. It waits for up to `wait`, or else for ever. Each request has `timeout` besides its wait.
+    /// Acquires a lock, waiting up to `wait`, or indefinitely. Each request has `timeout` in addition to its wait.
     ///
     /// # Errors
     /// `Conflict` if the lock is still held then; as [`put`](Client::put).
@@ -59,25 +59,25 @@ impl Client {
         self.limits.check_key(&key)?;
         self.limits.check_value(&value)?;
         check_renewed_ttl(ttl)?;
-        let priority = self.turn(timeout).priority;
+        let priority = self.ticket(timeout).priority;
         let request = Request { key, value, ttl, renewal, priority, timeout };
         let until = wait.and_then(|wait| Instant::now().checked_add(wait));
-        let (client, (tell, told)) = (self.clone(), oneshot::channel());
-        // In a task, so that a lock that arrives after its caller has left is released and need not expire.
+        let (client, (sender, receiver)) = (self.clone(), oneshot::channel());
+        // In a task, so that a lock acquired after cancellation is released and need not expire.
         let acquire = async move {
             let mut unanswered = None;
-            while !tell.is_closed() {
-                let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-                let turn = left.unwrap_or(WAIT).min(WAIT).min(ttl / 3);
-                let result = client.acquire(&request, turn, &mut unanswered).await;
-                let over = until.is_some_and(|until| Instant::now() >= until);
+            while !sender.is_closed() {
+                let remaining = until.map(|until| until.saturating_duration_since(Instant::now()));
+                let request_wait = remaining.unwrap_or(WAIT).min(WAIT).min(ttl / 3);
+                let result = client.acquire(&request, request_wait, &mut unanswered).await;
+                let expired = until.is_some_and(|until| Instant::now() >= until);
                 match result {
-                    Err(error) if error.kind() == Kind::Conflict && !over => {}
-                    Err(error) if error.kind().retryable() && !over => {
-                        tokio::time::sleep(PAUSE).await
+                    Err(error) if error.kind() == Kind::Conflict && !expired => {}
+                    Err(error) if error.kind().retryable() && !expired => {
+                        tokio::time::sleep(RETRY_DELAY).await
                     }
                     result => {
-                        drop(tell.send(result.map_err(|error| match error.kind() {
+                        drop(sender.send(result.map_err(|error| match error.kind() {
                             Kind::Conflict => still_held(&request.key, wait),
                             _ => error,
                         })));
@@ -85,14 +85,14 @@ impl Client {
                     }
                 }
             }
-            let deadline = Instant::now() + ttl.min(CLEANUP);
+            let deadline = Instant::now() + ttl.min(CLEANUP_TIMEOUT);
             while unanswered.is_some() && Instant::now() < deadline {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 drop(client.acquire(&request, Duration::ZERO, &mut unanswered).await);
             }
         };
         self.background.spawn_releasing(acquire.boxed());
-        told.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
+        receiver.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
     }
 
     /// Sends the unanswered command, or else a new one, and leaves it in `unanswered` if it may have acquired the lock.
@@ -113,22 +113,22 @@ impl Client {
                     Coordination::Acquire { key: key.clone(), value: value.clone(), ttl, wait };
                 let (weight, acquire) = (acquire.weight(), Mutation::Coordinate(acquire));
                 Unanswered {
-                    _room: self.in_flight.take(weight)?,
-                    under_way: self.session.begin(&self.time(), partition, acquire, limit),
-                    sent: self.seam.clock.monotonic(),
+                    _permit: self.in_flight.take(weight)?,
+                    pending: self.session.begin(&self.time(), partition, acquire, limit),
+                    sent: self.env.clock.monotonic(),
                 }
             }
         };
-        let mut answer = self.command(partition, command.under_way.command.clone(), limit).await;
-        if !repeated && let Some(log_time_ms) = answer.as_ref().err().and_then(Error::log_time_ms) {
-            command.under_way.date(partition, log_time_ms);
-            answer = self.command(partition, command.under_way.command.clone(), limit).await;
+        let mut reply = self.command(partition, command.pending.command.clone(), limit).await;
+        if !repeated && let Some(log_time_ms) = reply.as_ref().err().and_then(Error::log_time_ms) {
+            command.pending.reset_deadline(partition, log_time_ms);
+            reply = self.command(partition, command.pending.command.clone(), limit).await;
         }
         let maybe_held =
-            repeated || answer.as_ref().err().is_none_or(|error| error.kind().maybe_applied());
+            repeated || reply.as_ref().err().is_none_or(|error| error.kind().maybe_applied());
         let mut sent = command.sent;
         let confirm = async {
-            let (token, now) = (revision(answer?)?, self.seam.clock.monotonic());
+            let (token, now) = (revision(reply?)?, self.env.clock.monotonic());
             if renewal.is_due_at_start(ttl, now.saturating_sub(sent)) {
                 self.set_ttl(key.clone(), Some(ttl), Some(token), timeout).await?;
                 sent = now;
@@ -137,7 +137,7 @@ impl Client {
         };
         match confirm.await {
             Ok(fence) => {
-                Ok((fence.clone(), Holder::start(self, Renewed::Lock(fence), ttl, renewal, sent)))
+                Ok((fence.clone(), self.start_holder(Resource::Lock(fence), ttl, renewal, sent)))
             }
             Err(error) if maybe_held && error.kind().retryable() => {
                 *unanswered = Some(command);
@@ -148,7 +148,7 @@ impl Client {
                 if repeated
                     && (error.kind() == Kind::SessionExpired || error.log_time_ms().is_some()) =>
             {
-                Err(error.into_kind(Kind::Timeout).undated())
+                Err(error.into_kind(Kind::Timeout).without_log_time())
             }
             Err(error) => Err(error),
         }

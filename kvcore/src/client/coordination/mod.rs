@@ -2,9 +2,10 @@
 //!
 //! - `expiry` writes with TTLs, leases and fences.
 //! - `lease` grants leases, and `lock` acquires locks.
-//! - `renewal` keeps leases, locks and the claims of jobs alive.
+//! - `holder` keeps leases, locks and job claims alive, and `renewal` sends its requests.
 
 mod expiry;
+pub(super) mod holder;
 mod lease;
 mod lock;
-pub(super) mod renewal;
+mod renewal;

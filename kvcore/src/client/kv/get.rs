@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::batching::read_batcher::{Class, ReadResult, Request, Target};
-use crate::client::batching::waiter::{Answer, Sending, Waiter};
+use crate::client::batching::read_queue::{Class, ReadResult, Request, Target};
+use crate::client::batching::waiter::{BatchTask, Responder, Waiter};
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Freshness, Result, Revision};
 
-/// What a read found, and how it was done.
+/// The result of a get.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
-    /// The value with its revision; nothing if the key is absent.
+    /// The value with its revision; `None` if the key is absent.
     pub value: Option<(Bytes, Revision)>,
-    /// As fresh as was wanted, or fresher.
+    /// The consistency of the read: as requested, or stronger.
     pub consistency: Consistency,
 }
 
 impl Found {
-    /// What a batched get found.
+    /// Converts the result of a batched get.
     ///
     /// # Errors
     /// `Internal` if the result is not that of a get.
@@ -34,13 +34,13 @@ impl Found {
 }
 
 impl Client {
-    /// The value of a key with its revision, and how it was read.
+    /// Reads the value and revision of a key.
     ///
     /// # Errors
-    /// `InvalidArgument`, `TooLarge`, `Overloaded`, `Unavailable`, `Timeout`, and what the leader met.
+    /// `InvalidArgument`, `TooLarge`, `Overloaded`, `Unavailable`, `Timeout`, and errors from the leader.
     pub async fn get(&self, key: Bytes, freshness: Freshness, timeout: Duration) -> Result<Found> {
         self.limits.check_key(&key)?;
-        let _room = self.in_flight.take(key.len())?;
+        let _permit = self.in_flight.take(key.len())?;
         if let Some((class, request)) = self.batchable_get(&key, freshness, timeout) {
             return Found::of(self.read_batched(class, request).await?);
         }
@@ -50,29 +50,27 @@ impl Client {
             consistency: freshness.consistency.number(),
             nearest: freshness.nearest,
         });
-        let execute =
-            message::Execute { operation: Some(operation), ..message::Execute::default() };
-        match self.execute(partition, execute, freshness, timeout).await?.result {
+        match self.execute(partition, operation.into(), freshness, timeout).await?.result {
             Some(executed::Result::Value(value)) => found(value),
             _ => Err(unexpected()),
         }
     }
 
-    /// Adds a get to a batch on behalf of a caller without a task. The call ends with the last holder of the result. To
-    /// be called inside the runtime.
+    /// Adds a get to a batch for a caller without a task. Dropping the last handle cancels the batch. To be called
+    /// inside the runtime.
     ///
-    /// `None` if the get cannot be batched or is refused; [`get`](Client::get) then serves it or says why not.
+    /// `None` if the get cannot be batched or is rejected; [`get`](Client::get) then serves it or returns the error.
     pub fn get_for(
         &self,
         waiter: impl FnOnce() -> Box<dyn Waiter<ReadResult>>,
         key: &Bytes,
         freshness: Freshness,
         timeout: Duration,
-    ) -> Option<Arc<Sending>> {
+    ) -> Option<Arc<BatchTask>> {
         self.limits.check_key(key).ok()?;
         let (class, request) = self.batchable_get(key, freshness, timeout)?;
-        let room = self.in_flight.take(key.len()).ok()?;
-        Some(self.join_batch(class, request, Answer::Waiter(waiter()), Some(room)))
+        let permit = self.in_flight.take(key.len()).ok()?;
+        Some(self.join_batch(class, request, Responder::Waiter(waiter()), Some(permit)))
     }
 
     fn batchable_get(
@@ -87,7 +85,6 @@ impl Client {
     }
 }
 
-/// What a read found, as it arrives.
 pub(in crate::client) fn found(value: message::Value) -> Result<Found> {
     let consistency = Consistency::from_number(value.consistency)?;
     let value = value.found.then_some((value.value, value.revision));

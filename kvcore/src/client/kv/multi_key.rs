@@ -11,37 +11,35 @@ use tokio::time::Instant;
 
 use super::get::{Found, found};
 use crate::client::operations::{Attempt, Client, unexpected};
-use crate::client::retry::LONGEST;
+use crate::client::retry::deadline_after;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::expiry::Expiry;
+use crate::types::expiry::{Expiry, check_expiry};
 use crate::types::transaction::Part;
 use crate::types::{
     Change, Consistency, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, limits,
 };
 
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 64;
+/// Partitions queried concurrently.
+const CONCURRENCY: usize = 64;
 
-/// Which of the keys lie in which partition, by their places.
-type Places = Vec<(PartitionId, Vec<usize>)>;
+/// The indexes of a call's keys, by partition.
+type KeyIndexes = Vec<(PartitionId, Vec<usize>)>;
 
-/// Which keys of a call are read or changed as one step. It makes no difference until a partition splits.
+/// The unit of atomicity of a multi-key call. It makes no difference until a partition splits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Grouping {
-    /// Those of one root partition, which takes a transaction if they lie in several leaves. In an `auto` cluster, as `Leaf`.
+    /// A root partition, which needs a transaction if the keys span several leaves. In an `auto` cluster, as `Leaf`.
     Root,
-    /// Those of one leaf.
+    /// A leaf partition.
     Leaf,
 }
 
 impl Client {
-    /// The values of many keys, one answer for each, in their order. Those of one root are of one moment, as
-    /// far as they take no more than 4 MiB.
+    /// Returns one result per key, in order. Keys of one root are read from one point-in-time view, up to 4 MiB.
     ///
     /// # Errors
-    /// `InvalidArgument`, `TooLarge` (too many keys, or one too large), `Overloaded`: nothing was asked. What
-    /// became of one key is its own answer: `TooLarge` for those that would have made the whole answer larger
-    /// than `limits::ANSWER_BYTES`; else as [`get`](Client::get).
+    /// `InvalidArgument`, `TooLarge` (too many keys, or one too large), `Overloaded`: no request was sent. Per key:
+    /// `TooLarge` if the response would exceed `limits::ANSWER_BYTES`; otherwise as [`get`](Client::get).
     pub async fn get_many(
         &self,
         keys: Vec<Bytes>,
@@ -51,7 +49,7 @@ impl Client {
         self.get_many_by(Grouping::Root, keys, freshness, timeout).await
     }
 
-    /// The same with a choice of what is of one moment. For a stale read it is always a leaf.
+    /// As [`get_many`](Client::get_many), with a choice of grouping. Stale reads always group by leaf.
     ///
     /// # Errors
     /// As [`get_many`](Client::get_many).
@@ -63,30 +61,31 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<Result<Found>>> {
         self.limits.check_keys(&keys)?;
-        let _room = self.in_flight.take(keys.iter().map(Bytes::len).sum())?;
-        let deadline = Instant::now() + timeout.min(LONGEST);
+        let _permit = self.in_flight.take(keys.iter().map(Bytes::len).sum())?;
+        let deadline = deadline_after(timeout);
         let grouping =
             if freshness.consistency == Consistency::Stale { Grouping::Leaf } else { grouping };
-        let places = self.places(keys.iter(), grouping, true, deadline).await?;
-        let (keys, held) = (&keys, &AtomicUsize::new(0));
-        let parts = places.into_iter().map(|(partition, places)| async move {
-            let keys = places.iter().filter_map(|place| keys.get(*place)).cloned().collect();
-            let answers = self.values(partition, keys, freshness, deadline, held).await;
-            (places, answers)
+        let indexes = self.group_by_partition(keys.iter(), grouping, true, deadline).await?;
+        let (keys, total_bytes) = (&keys, &AtomicUsize::new(0));
+        let parts = indexes.into_iter().map(|(partition, indexes)| async move {
+            let keys = indexes.iter().filter_map(|index| keys.get(*index)).cloned().collect();
+            let results =
+                self.get_from_partition(partition, keys, freshness, deadline, total_bytes).await;
+            (indexes, results)
         });
-        gather(keys.len(), stream::iter(parts).buffer_unordered(AT_ONCE)).await
+        collect_in_order(keys.len(), stream::iter(parts).buffer_unordered(CONCURRENCY)).await
     }
 
-    /// The values of keys of one partition, in as many answers as it takes.
-    async fn values(
+    /// Reads keys of one partition, in as many requests as needed.
+    async fn get_from_partition(
         &self,
         partition: PartitionId,
         mut keys: Vec<Bytes>,
         freshness: Freshness,
         deadline: Instant,
-        held: &AtomicUsize,
+        total_bytes: &AtomicUsize,
     ) -> Vec<Result<Found>> {
-        let mut answers = Vec::with_capacity(keys.len());
+        let mut results = Vec::with_capacity(keys.len());
         while !keys.is_empty() {
             let operation = execute::Operation::GetMany(message::GetMany {
                 partition: partition.0.into(),
@@ -94,42 +93,41 @@ impl Client {
                 consistency: freshness.consistency.number(),
                 nearest: freshness.nearest,
             });
-            let execute =
-                message::Execute { operation: Some(operation), ..message::Execute::default() };
-            let left = deadline.saturating_duration_since(Instant::now());
-            let executed = self.execute(Some(partition), execute, freshness, left).await;
+            let execute = operation.into();
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let executed = self.execute(Some(partition), execute, freshness, remaining).await;
             let values = match executed.map(|executed| executed.result) {
                 Ok(Some(executed::Result::Values(message::Values { values })))
                     if (1..=keys.len()).contains(&values.len()) =>
                 {
                     values
                 }
-                Ok(_) => return all(answers, keys.len(), &unexpected()),
-                Err(error) => return all(answers, keys.len(), &error),
+                Ok(_) => return fail_rest(results, keys.len(), &unexpected()),
+                Err(error) => return fail_rest(results, keys.len(), &error),
             };
             let bytes: usize = values.iter().map(|value| value.value.len()).sum();
             // Refused values do not count: those of other partitions may still fit.
-            let add = |held: usize| Some(held + bytes).filter(|sum| *sum <= limits::ANSWER_BYTES);
-            if held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+            let add = |total_bytes: usize| {
+                Some(total_bytes + bytes).filter(|sum| *sum <= limits::ANSWER_BYTES)
+            };
+            if total_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
                 let error = Error::new(
                     Kind::TooLarge,
                     "the values exceed the response size limit; request fewer keys",
                 )
                 .with("limit", limits::ANSWER_BYTES);
-                return all(answers, keys.len(), &error);
+                return fail_rest(results, keys.len(), &error);
             }
             keys.drain(..values.len());
-            answers.extend(values.into_iter().map(found));
+            results.extend(values.into_iter().map(found));
         }
-        answers
+        results
     }
 
-    /// Makes many changes, those of one root in their order and as one step; what each came to, in
-    /// their order.
+    /// Applies changes and returns one result each, in order. Those of one root are applied atomically and in order.
     ///
     /// # Errors
-    /// `InvalidArgument`, `TooLarge`, `Overloaded`: nothing was changed. What became of one change is its own
-    /// answer: as [`put`](Client::put).
+    /// `InvalidArgument`, `TooLarge`, `Overloaded`: nothing was changed. Per change: as [`put`](Client::put).
     pub async fn batch(
         &self,
         changes: Vec<Change>,
@@ -138,8 +136,7 @@ impl Client {
         self.batch_as(None, changes, timeout).await
     }
 
-    /// The same, numbered by the caller's own session if he says how: each partition for itself recognizes what it
-    /// has made.
+    /// As [`batch`](Client::batch), optionally in the caller's own session. Each partition deduplicates independently.
     ///
     /// # Errors
     /// As [`batch`](Client::batch); `InvalidArgument` for a session or a sequence of 0.
@@ -152,8 +149,8 @@ impl Client {
         self.batch_by(Grouping::Root, attempt, changes, Expiry::Never, timeout).await
     }
 
-    /// The same with a choice of what is one step, and one expiry for all changes. Only roots are the same for every attempt
-    /// of a caller's session.
+    /// As [`batch_as`](Client::batch_as), with a choice of grouping and one expiry for all changes. With an `attempt`
+    /// it groups by root, because only roots are stable across retries.
     ///
     /// # Errors
     /// As [`batch_as`](Client::batch_as).
@@ -167,36 +164,36 @@ impl Client {
     ) -> Result<Vec<Result<Outcome>>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
         if attempt.is_some() && expiry != Expiry::Never {
-            // Two parts could have one home, which would take the second for a retry.
+            // Two parts could share a home partition, which would treat the second as a retry.
             return Err(Error::internal("a batch with an attempt cannot have an expiry"));
         }
         self.limits.check_changes(&changes)?;
-        limits::check_expiry(expiry, changes.iter().all(|it| matches!(it, Change::Put { .. })))?;
+        check_expiry(expiry, changes.iter().all(|it| matches!(it, Change::Put { .. })))?;
         // With an expiry each part is a commit, which counts its own bytes.
         let counted = changes.iter().filter(|_| expiry == Expiry::Never);
-        let _room = self.in_flight.take(counted.map(Change::weight).sum())?;
-        let deadline = Instant::now() + timeout.min(LONGEST);
+        let _permit = self.in_flight.take(counted.map(Change::weight).sum())?;
+        let deadline = deadline_after(timeout);
         let grouping = if attempt.is_some() { Grouping::Root } else { grouping };
         let keys = changes.iter().map(Change::key);
-        let places = self.places(keys, grouping, attempt.is_none(), deadline).await?;
+        let indexes = self.group_by_partition(keys, grouping, attempt.is_none(), deadline).await?;
         let changes = &changes;
-        let parts = places.into_iter().map(|(partition, places)| async move {
-            let part = places.iter().filter_map(|place| changes.get(*place)).cloned().collect();
-            let outcomes = self.change(attempt, partition, part, expiry, deadline).await;
+        let parts = indexes.into_iter().map(|(partition, indexes)| async move {
+            let part = indexes.iter().filter_map(|index| changes.get(*index)).cloned().collect();
+            let outcomes =
+                self.write_to_partition(attempt, partition, part, expiry, deadline).await;
             let outcomes = match outcomes {
-                Ok(outcomes) if outcomes.len() == places.len() => {
+                Ok(outcomes) if outcomes.len() == indexes.len() => {
                     outcomes.into_iter().map(Ok).collect()
                 }
-                Ok(_) => all(Vec::new(), places.len(), &unexpected()),
-                Err(error) => all(Vec::new(), places.len(), &error),
+                Ok(_) => fail_rest(Vec::new(), indexes.len(), &unexpected()),
+                Err(error) => fail_rest(Vec::new(), indexes.len(), &error),
             };
-            (places, outcomes)
+            (indexes, outcomes)
         });
-        gather(changes.len(), stream::iter(parts).buffer_unordered(AT_ONCE)).await
+        collect_in_order(changes.len(), stream::iter(parts).buffer_unordered(CONCURRENCY)).await
     }
 
-    /// Makes changes to keys of one partition.
-    async fn change(
+    async fn write_to_partition(
         &self,
         attempt: Option<Attempt>,
         partition: PartitionId,
@@ -204,17 +201,18 @@ impl Client {
         expiry: Expiry,
         deadline: Instant,
     ) -> Result<Vec<Outcome>> {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let remaining = deadline.saturating_duration_since(Instant::now());
         if expiry != Expiry::Never {
             let expiries = changes.iter().map(|_| expiry).collect();
-            return self
-                .commit_fenced(attempt, Part { expiries, ..Part::new([], changes) }, None, left)
-                .await;
+            let part = Part { expiries, ..Part::new([], changes) };
+            return self.commit_fenced(attempt, part, None, remaining).await;
         }
         let mutation = Mutation::Batch { changes };
         let outcome = match attempt {
-            Some(attempt) => self.command(Some(partition), attempt.command(mutation), left).await?,
-            None => self.settle(Some(partition), mutation, left).await?,
+            Some(attempt) => {
+                self.command(Some(partition), attempt.command(mutation), remaining).await?
+            }
+            None => self.submit(Some(partition), mutation, remaining).await?,
         };
         match outcome {
             Outcome::Batch { outcomes } => Ok(outcomes),
@@ -223,21 +221,21 @@ impl Client {
     }
 
     /// With `narrow`, each group is addressed to the narrowest known partition that holds its keys.
-    async fn places(
+    async fn group_by_partition(
         &self,
         keys: impl Iterator<Item = &Bytes>,
         grouping: Grouping,
         narrow: bool,
         deadline: Instant,
-    ) -> Result<Places> {
-        let left = deadline.saturating_duration_since(Instant::now());
+    ) -> Result<KeyIndexes> {
+        let remaining = deadline.saturating_duration_since(Instant::now());
         if !self.layout.has_routes() {
-            // Without the rules, the keys of a group would not be one step.
-            Box::pin(self.fetch_routes(left)).await?;
+            // Without the rules, a key group would not be atomic.
+            Box::pin(self.fetch_routes(remaining)).await?;
         }
-        let layout = self.layout(left).await?;
+        let layout = self.layout(remaining).await?;
         let mut groups = BTreeMap::<PartitionId, (PartitionId, Vec<usize>)>::new();
-        for (place, key) in keys.enumerate() {
+        for (index, key) in keys.enumerate() {
             let leaf = layout.leaf_of(key);
             let group = match grouping {
                 // It must be the same for every attempt, whatever rules are declared in between.
@@ -245,32 +243,32 @@ impl Client {
                 Grouping::Root if !layout.auto => layout.ancestry(leaf).last().unwrap_or(leaf),
                 Grouping::Root | Grouping::Leaf => leaf,
             };
-            let (narrowest, places) = groups.entry(group).or_insert((leaf, Vec::new()));
+            let (narrowest, indexes) = groups.entry(group).or_insert((leaf, Vec::new()));
             *narrowest = if narrow { layout.common_ancestor(*narrowest, leaf) } else { group };
-            places.push(place);
+            indexes.push(index);
         }
         Ok(groups.into_values().collect())
     }
 }
 
-/// The same error for each of the rest.
-fn all<T>(mut answers: Vec<Result<T>>, rest: usize, error: &Error) -> Vec<Result<T>> {
-    answers.extend((0..rest).map(|_| Err(error.again())));
-    answers
+/// Appends `rest` copies of an error.
+fn fail_rest<T>(mut results: Vec<Result<T>>, rest: usize, error: &Error) -> Vec<Result<T>> {
+    results.extend((0..rest).map(|_| Err(error.duplicate())));
+    results
 }
 
-/// Puts the answers of all parts in their places.
-async fn gather<T>(
+/// Collects the results of all parts in input order.
+async fn collect_in_order<T>(
     keys: usize,
     mut parts: impl stream::Stream<Item = (Vec<usize>, Vec<Result<T>>)> + Unpin,
 ) -> Result<Vec<Result<T>>> {
-    let mut answers: Vec<Option<Result<T>>> = (0..keys).map(|_| None).collect();
-    while let Some((places, part)) = parts.next().await {
-        for (place, answer) in places.into_iter().zip(part) {
-            if let Some(slot) = answers.get_mut(place) {
-                *slot = Some(answer);
+    let mut results: Vec<Option<Result<T>>> = (0..keys).map(|_| None).collect();
+    while let Some((indexes, part)) = parts.next().await {
+        for (index, result) in indexes.into_iter().zip(part) {
+            if let Some(slot) = results.get_mut(index) {
+                *slot = Some(result);
             }
         }
     }
-    answers.into_iter().map(|answer| answer.ok_or_else(unexpected)).collect()
+    results.into_iter().map(|result| result.ok_or_else(unexpected)).collect()
 }

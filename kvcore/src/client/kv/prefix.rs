@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::multi_key::Grouping;
-use super::scan::{Query, Scan, behind, fetch, just_behind};
+use super::scan::{Query, Scan, fetch, key_after, prefix_end};
 use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
 use crate::rpc::message;
@@ -14,17 +14,17 @@ use crate::types::expiry::{Expiry, Fence};
 use crate::types::key_groups::QUEUES;
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
 
-/// Partitions that are counted at once.
-const AT_ONCE: usize = 16;
+/// Partitions counted concurrently.
+const CONCURRENCY: usize = 16;
 
-/// The keys that a bulk delete leaves.
+/// The keys that a bulk delete skips.
 #[derive(Clone, Copy)]
 pub enum Keep {
     /// None.
     Nothing,
-    /// Those of locks and elections.
+    /// The keys of locks and elections.
     Locks,
-    /// Those of queues as well.
+    /// The keys of locks, elections and queues.
     LocksAndJobs,
 }
 
@@ -40,12 +40,17 @@ impl Client {
         timeout: Duration,
     ) -> Result<u64> {
         self.limits.check_prefix(&prefix)?;
-        let query =
-            &Query { end: behind(&prefix), start: prefix, freshness, timeout, ..Query::default() };
+        let query = &Query {
+            end: prefix_end(&prefix),
+            start: prefix,
+            freshness,
+            timeout,
+            ..Query::default()
+        };
         let layout = self.layout(timeout).await?;
         let count = stream::iter(layout.leaves_for(&query.start, query.end.as_deref()))
             .map(|partition| self.count_in(partition.0, query))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
             .await?;
         if count == 0 && Misuse::is_glob(&query.start) {
@@ -72,7 +77,7 @@ impl Client {
             let page = fetch(self.clone(), query, scan).await?;
             count += page.pairs.len() as u64 + u64::from(page.skipped);
             match page.pairs.last().filter(|_| page.more) {
-                Some(last) => start = just_behind(&last.key),
+                Some(last) => start = key_after(&last.key),
                 None => return Ok(count),
             }
         }
@@ -82,7 +87,7 @@ impl Client {
     ///
     /// # Errors
     /// `InvalidArgument` for an empty prefix without `allow_all`; as [`Scan::next`] and [`Client::batch`]. Once a key has
-    /// been deleted, every error is of a kind that says it may have been applied.
+    /// been deleted, every error has a maybe-applied kind.
     pub async fn delete_prefix(
         &self,
         prefix: Bytes,
@@ -92,13 +97,12 @@ impl Client {
     ) -> Result<u64> {
         self.limits.check_prefix(&prefix)?;
         if prefix.is_empty() && !allow_all {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "an empty prefix would delete every key; set allow_all if that is intended",
             ));
         }
         let warn = !Fence::is_lock_key(&prefix) && !prefix.starts_with(QUEUES);
-        let (end, is_glob) = (behind(&prefix), Misuse::is_glob(&prefix));
+        let (end, is_glob) = (prefix_end(&prefix), Misuse::is_glob(&prefix));
         let query = Query { start: prefix, end, keys_only: true, timeout, ..Query::default() };
         let (mut scan, mut deleted) =
             (Scan::new(Client { deleting: true, ..self.clone() }, query), 0);

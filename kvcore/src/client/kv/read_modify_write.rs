@@ -17,7 +17,7 @@ impl Client {
     /// session.
     ///
     /// # Errors
-    /// `InvalidArgument` if the value is no decimal integer or the sum overflows; as [`put`](Client::put).
+    /// `InvalidArgument` if the value is not a decimal integer or the sum overflows; as [`put`](Client::put).
     pub async fn increment(
         self,
         attempt: Option<Attempt>,
@@ -35,8 +35,8 @@ impl Client {
         let outcome = match attempt {
             Some(attempt) => client.run(attempt, increment, timeout).await?,
             None => {
-                let _room = client.in_flight.take(increment.weight())?;
-                client.settle(partition, increment, timeout).await?
+                let _permit = client.in_flight.take(increment.weight())?;
+                client.submit(partition, increment, timeout).await?
             }
         };
         client.warn_of_removed_expiry().await;
@@ -46,8 +46,7 @@ impl Client {
         }
     }
 
-    /// Reads a value, and writes what `change` makes of it if the key is unchanged; otherwise it starts again. Returns the
-    /// new revision, or `None` if `change` gives no value.
+    /// Applies `change` to a value in a compare-and-swap loop. Returns the new revision, or `None` if `change` does.
     ///
     /// # Errors
     /// `Conflict` if every attempt conflicted; as [`put`](Client::put) and [`get`](Client::get); that of `change`.
@@ -59,28 +58,29 @@ impl Client {
         timeout: Duration,
     ) -> Result<Option<Revision>> {
         let (expiry, writer) = (options.for_update()?, self.clone().reporting_expiry(options));
-        let mut pauses = retry::Pauses::new(timeout, self.seam.entropy.next_u64());
+        let mut backoff = retry::ConflictBackoff::new(timeout, self.env.entropy.next_u64());
         loop {
-            let found = self.get(key.clone(), Freshness::default(), pauses.left()).await?.value;
+            let found =
+                self.get(key.clone(), Freshness::default(), backoff.remaining()).await?.value;
             let read = Some(found.as_ref().map_or(0, |(_, revision)| *revision));
             let Some(value) = change(found).await? else { return Ok(None) };
-            let (key, left) = (key.clone(), pauses.left());
+            let (key, remaining) = (key.clone(), backoff.remaining());
             let written = match expiry {
-                Expiry::Never => writer.put(key, value, read, left).await,
+                Expiry::Never => writer.put(key, value, read, remaining).await,
                 _ => {
                     let put = (Change::Put { key, value }, expiry);
-                    writer.write(put, None, read, left).await.and_then(revision)
+                    writer.write(put, None, read, remaining).await.and_then(revision)
                 }
             };
             writer.warn_of_removed_expiry().await;
             match written {
                 Ok(revision) => return Ok(Some(revision)),
-                Err(error) => pauses.after(error).await?,
+                Err(error) => backoff.wait_after(error).await?,
             }
         }
     }
 
-    /// Asks for the warning if the caller has not said what is to happen to the expiry.
+    /// Enables the removed-expiry warning if the caller has set no TTL options.
     fn reporting_expiry(self, options: TtlOptions) -> Client {
         let warned = self.background.removed_expiry.load(Ordering::Relaxed);
         Client { report_expiry: options == TtlOptions::default() && !warned, ..self }

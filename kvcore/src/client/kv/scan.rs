@@ -22,167 +22,152 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::client::batching::read_batcher::{ReadResult, Request, Target};
+use super::pair::Pair;
+use crate::client::batching::read_queue::{ReadResult, Request, Target};
 use crate::client::operations::{Client, unexpected};
-use crate::client::retry::LONGEST;
+use crate::client::retry::MAX_TIMEOUT;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
-pub use crate::types::transaction::behind;
+pub use crate::types::transaction::prefix_end;
 use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, limits};
 
-/// Bytes that wait to be merged, of all partitions together.
-const WAITING: usize = 8 * 1024 * 1024;
+/// Bytes buffered for the merge, across all partitions.
+const READ_AHEAD_BYTES: usize = 8 * 1024 * 1024;
 /// The smallest first page of a partition, in bytes.
 const FIRST_PAGE: usize = 8 * 1024;
-/// So much larger is each page than the one before.
+/// The growth factor of successive pages.
 const GROWTH: usize = 4;
 /// The smallest size that pages grow to.
-const LEAST_PAGE: usize = 16 * 1024;
-/// Pages that are fetched at once.
-const AT_ONCE: usize = 64;
+const MIN_PAGE_LIMIT: usize = 16 * 1024;
+/// Pages fetched concurrently.
+const CONCURRENCY: usize = 64;
 /// The pairs, and the fraction of the read-ahead bytes, that are returned at once.
-const HANDED_PAIRS: usize = 1000;
-const HANDED_PART: usize = 8;
+const CHUNK_PAIRS: usize = 1000;
+const CHUNK_DIVISOR: usize = 8;
 
-/// What is looked for.
+/// The parameters of a scan.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
-    /// From this key on.
+    /// The inclusive start key.
     pub start: Bytes,
-    /// Up to this key and without it; none for no end.
+    /// The exclusive end key; `None` if unbounded.
     pub end: Option<Bytes>,
-    /// From the end to the start.
+    /// Whether to scan in descending order.
     pub reverse: bool,
-    /// Without the values.
+    /// Whether to omit values.
     pub keys_only: bool,
-    /// Pairs at most.
+    /// The maximum number of pairs.
     pub limit: Option<u64>,
-    /// How fresh each page must be.
+    /// The required freshness of each page.
     pub freshness: Freshness,
-    /// How long fetching a page may take.
+    /// The timeout of each page.
     pub timeout: Duration,
 }
 
-/// A key with its value and revision.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Pair {
-    /// The key.
-    pub key: Bytes,
-    /// Its value; empty where only keys are wanted.
-    pub value: Bytes,
-    /// The revision of its partition when it was written.
-    pub revision: u64,
-}
-
-impl Pair {
-    fn of(message::Pair { key, value, revision, .. }: message::Pair) -> Pair {
-        Pair { key, value, revision }
-    }
-}
-
-/// A scan under way. Dropping it ends what it has under way.
+/// A range scan. Dropping it cancels its requests in flight.
 pub struct Scan {
     client: Client,
     query: Query,
-    /// None before it has begun.
+    /// `None` until the scan starts.
     parts: Option<Vec<Part>>,
-    left: u64,
-    /// The bytes that may wait to be merged. Read when the scan begins.
+    remaining: u64,
+    /// The buffer limit in bytes. Read when the scan starts.
     pub(in crate::client) read_ahead: usize,
-    most: usize,
-    places: Arc<Semaphore>,
-    /// The number of the weakest consistency that was met.
+    max_page_bytes: usize,
+    permits: Arc<Semaphore>,
+    /// The wire number of the weakest consistency seen.
     weakest: Option<u32>,
-    forgotten: Vec<Pair>,
+    discarded: Vec<Pair>,
 }
 
 /// One partition of a scan.
 struct Part {
     partition: PartitionId,
-    /// How many parts there are.
+    /// The number of parts in the scan.
     parts: u16,
-    /// It holds one in so many keys.
+    /// The partition holds `1 / divisor` of all keys.
     divisor: u16,
-    /// What is still to be fetched.
+    /// The remaining range.
     start: Bytes,
     end: Option<Bytes>,
     done: bool,
     bytes: usize,
-    /// Values of more bytes are left out.
-    largest: usize,
+    /// Larger values are omitted from pages.
+    max_value_bytes: usize,
     /// Pairs to be merged. `left_out` is 0 unless the value is still to be fetched.
-    waiting: VecDeque<message::Pair>,
-    /// With fewer than that waiting, the next page is fetched.
-    low: usize,
-    fetching: Option<Fetching>,
+    buffered: VecDeque<message::Pair>,
+    /// The next page is fetched when at most this many pairs are buffered.
+    low_watermark: usize,
+    fetching: Option<PendingPage>,
 }
 
-/// A page under way, which is given up when nobody wants it any more.
-struct Fetching {
+/// A page request in flight. Dropping it cancels the request.
+struct PendingPage {
     /// Only waits: a batch or the task does the work.
     page: BoxFuture<'static, Result<message::Page>>,
     task: Option<AbortHandle>,
-    begun: Instant,
+    started: Instant,
 }
 
-impl Drop for Fetching {
+impl Drop for PendingPage {
     fn drop(&mut self) {
         self.task.iter().for_each(AbortHandle::abort);
     }
 }
 
 impl Scan {
-    /// A scan that has not begun.
+    /// Creates a scan without starting it.
     pub fn new(client: Client, query: Query) -> Scan {
-        let left = query.limit.unwrap_or(u64::MAX);
-        let places = Arc::new(Semaphore::new(AT_ONCE));
-        let (parts, weakest, forgotten) = (None, None, Vec::new());
+        let remaining = query.limit.unwrap_or(u64::MAX);
+        let permits = Arc::new(Semaphore::new(CONCURRENCY));
+        let (parts, weakest, discarded) = (None, None, Vec::new());
         Scan {
             client,
             query,
             parts,
-            left,
-            read_ahead: WAITING,
-            most: 0,
-            places,
+            remaining,
+            read_ahead: READ_AHEAD_BYTES,
+            max_page_bytes: 0,
+            permits,
             weakest,
-            forgotten,
+            discarded,
         }
     }
 
-    /// How what was handed over so far was read: as was asked for, or better; the weakest, if not all of it in the
-    /// same way. None if that is not known yet, or nodes of an older version do not say.
+    /// The weakest consistency of the pairs returned so far, which is at least the requested one. `None` if it is not
+    /// known yet, or older nodes do not report it.
     pub fn consistency(&self) -> Option<Consistency> {
         Consistency::from_number(self.weakest?).ok()
     }
 
-    /// What the last call of [`next`](Scan::next) has let go without handing it over: keys whose values came apart.
-    pub fn forgotten(&self) -> &[Pair] {
-        &self.forgotten
+    /// The placeholder pairs that the last [`next`](Scan::next) discarded, because their values were fetched separately.
+    pub fn discarded(&self) -> &[Pair] {
+        &self.discarded
     }
 
     /// Whether [`next`](Scan::next) has nothing more to return.
     pub fn is_finished(&self) -> bool {
-        let drained = |part: &Part| part.done && part.waiting.is_empty();
-        self.left == 0 || self.parts.as_ref().is_some_and(|parts| parts.iter().all(drained))
+        let drained = |part: &Part| part.done && part.buffered.is_empty();
+        self.remaining == 0 || self.parts.as_ref().is_some_and(|parts| parts.iter().all(drained))
     }
 
-    /// The next pairs, in order; none at the end. After an error it can be called again, and goes on where it
-    /// was. Given up while it waits, it loses nothing.
+    /// The next pairs, in order; empty at the end. Cancel-safe. After an error, another call resumes the scan.
     ///
     /// # Errors
-    /// `Unavailable`, `Timeout`, `Overloaded`, and what the leaders meet.
+    /// `Unavailable`, `Timeout`, `Overloaded`, and errors from the leaders.
     pub async fn next(&mut self) -> Result<Vec<Pair>> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(Vec::new());
         }
-        let asked = Instant::now();
-        self.forgotten.clear();
+        let called_at = Instant::now();
+        self.discarded.clear();
         self.begin().await?;
         loop {
-            let filled =
-                tokio::time::timeout_at(asked + self.query.timeout.min(LONGEST), self.fill(asked))
-                    .await;
+            let filled = tokio::time::timeout_at(
+                called_at + self.query.timeout.min(MAX_TIMEOUT),
+                self.fill(called_at),
+            )
+            .await;
             filled.map_err(|_| {
                 Error::new(Kind::Timeout, "timed out waiting for a page of the scan")
                     .with("timeout_ms", self.query.timeout.as_millis())
@@ -202,8 +187,8 @@ impl Scan {
         let layout = self.client.layout(self.query.timeout).await?;
         let leaves = layout.leaves_for(&self.query.start, self.query.end.as_deref());
         let partitions = leaves.len() as u16;
-        self.most =
-            (self.read_ahead / usize::from(partitions)).clamp(LEAST_PAGE, limits::PAGE_BYTES);
+        self.max_page_bytes =
+            (self.read_ahead / usize::from(partitions)).clamp(MIN_PAGE_LIMIT, limits::PAGE_BYTES);
         let part = |partition| Part {
             partition,
             divisor: if partitions == 1 { 1 } else { layout.divisor(partition) },
@@ -212,44 +197,45 @@ impl Scan {
             end: self.query.end.clone(),
             done: false,
             bytes: (limits::FIRST_PAGES_BYTES / usize::from(partitions))
-                .clamp(FIRST_PAGE, self.most),
-            largest: self.most,
-            waiting: VecDeque::new(),
-            low: 0,
+                .clamp(FIRST_PAGE, self.max_page_bytes),
+            max_value_bytes: self.max_page_bytes,
+            buffered: VecDeque::new(),
+            low_watermark: 0,
             fetching: None,
         };
         self.parts = Some(leaves.into_iter().map(part).collect());
         Ok(())
     }
 
-    /// Sees to it that what comes next is here.
-    async fn fill(&mut self, asked: Instant) -> Result<()> {
+    /// Fetches until the next pair is buffered with its value.
+    async fn fill(&mut self, called_at: Instant) -> Result<()> {
         loop {
-            self.fill_parts(asked).await?;
-            let parts = self.parts.iter_mut().flatten().filter(|part| !part.waiting.is_empty());
+            self.fill_parts(called_at).await?;
+            let parts = self.parts.iter_mut().flatten().filter(|part| !part.buffered.is_empty());
             let by_key = |one: &&mut Part, other: &&mut Part| one.next_key().cmp(&other.next_key());
             let first =
                 if self.query.reverse { parts.max_by(by_key) } else { parts.min_by(by_key) };
             let Some(part) = first.filter(|part| part.lacks_value()) else { return Ok(()) };
             let page = part.fetch_value(&self.client, &self.query).await?;
             self.weakest = self.weakest.max(page.consistency);
-            self.forgotten.extend(part.take_value(page));
+            self.discarded.extend(part.take_value(page));
         }
     }
 
-    /// Sees to it that each part has something waiting, or nothing more at all. What went wrong with a page before
-    /// it was asked for may be over: such a page is fetched once more.
-    async fn fill_parts(&mut self, asked: Instant) -> Result<()> {
+    /// Fetches until each part has a buffered pair or is exhausted. A failed prefetch is retried once, because its
+    /// error may be stale.
+    async fn fill_parts(&mut self, called_at: Instant) -> Result<()> {
         let Some(parts) = &mut self.parts else { return Ok(()) };
         for part in parts.iter_mut() {
-            part.fetch_if_low(&self.client, &self.query, self.left, &self.places);
+            part.fetch_if_low(&self.client, &self.query, self.remaining, &self.permits);
         }
         for part in parts.iter_mut() {
-            while part.waiting.is_empty() && !part.done {
-                part.fetch_if_low(&self.client, &self.query, self.left, &self.places);
-                let ahead = part.fetching.as_ref().is_some_and(|page| page.begun < asked);
-                match part.take_page(&self.query, self.most).await {
-                    Err(_) if ahead => {}
+            while part.buffered.is_empty() && !part.done {
+                part.fetch_if_low(&self.client, &self.query, self.remaining, &self.permits);
+                let prefetched =
+                    part.fetching.as_ref().is_some_and(|page| page.started < called_at);
+                match part.take_page(&self.query, self.max_page_bytes).await {
+                    Err(_) if prefetched => {}
                     taken => self.weakest = self.weakest.max(taken?),
                 }
             }
@@ -257,22 +243,25 @@ impl Scan {
         Ok(())
     }
 
-    /// Takes the next pairs in order, as long as no part has to be waited for.
+    /// Merges buffered pairs until a part needs another fetch.
     fn merge(&mut self) -> Vec<Pair> {
         let Some(parts) = &mut self.parts else { return Vec::new() };
         let reverse = self.query.reverse;
-        let waiting: usize = parts.iter().map(|part| part.waiting.len()).sum();
-        let (mut pairs, mut bytes) = (Vec::with_capacity(waiting.min(HANDED_PAIRS)), 0);
+        let buffered: usize = parts.iter().map(|part| part.buffered.len()).sum();
+        let (mut pairs, mut bytes) = (Vec::with_capacity(buffered.min(CHUNK_PAIRS)), 0);
         let heads = parts.iter_mut().enumerate();
         let mut heads: BinaryHeap<Head> =
             heads.filter_map(|(number, part)| Head::take(number, part, reverse)).collect();
-        while self.left > 0 && pairs.len() < HANDED_PAIRS && bytes < self.read_ahead / HANDED_PART {
+        while self.remaining > 0
+            && pairs.len() < CHUNK_PAIRS
+            && bytes < self.read_ahead / CHUNK_DIVISOR
+        {
             let Some(first) = heads.peek_mut().filter(|head| head.pair.left_out == 0) else {
                 break;
             };
             let Some(part) = parts.get_mut(first.number) else { break };
             let next = Head::take(first.number, part, reverse);
-            // What comes next may lie in its next page.
+            // The next key may be in this part's next page.
             let must_wait = next.is_none() && !part.done;
             let Head { pair, .. } = match next {
                 Some(next) => std::mem::replace(&mut *{ first }, next),
@@ -282,7 +271,7 @@ impl Scan {
             if heads.peek().is_none_or(|next| next.pair.key != pair.key) {
                 bytes += pair.key.len() + pair.value.len();
                 pairs.push(Pair::of(pair));
-                self.left -= 1;
+                self.remaining -= 1;
             }
             if must_wait {
                 break;
@@ -290,23 +279,34 @@ impl Scan {
         }
         for Head { pair, number, .. } in heads {
             if let Some(part) = parts.get_mut(number) {
-                part.waiting.push_front(pair);
+                part.buffered.push_front(pair);
             }
         }
         for part in parts.iter_mut() {
-            part.fetch_if_low(&self.client, &self.query, self.left, &self.places);
+            part.fetch_if_low(&self.client, &self.query, self.remaining, &self.permits);
         }
         pairs
     }
 }
 
 impl Part {
-    /// Begins to fetch the next page, if it will soon be wanted and is not under way.
-    fn fetch_if_low(&mut self, client: &Client, query: &Query, left: u64, places: &Arc<Semaphore>) {
-        if self.done || self.fetching.is_some() || self.waiting.len() > self.low || left == 0 {
+    /// Starts fetching the next page if the buffer is low and no request is in flight.
+    fn fetch_if_low(
+        &mut self,
+        client: &Client,
+        query: &Query,
+        remaining: u64,
+        permits: &Arc<Semaphore>,
+    ) {
+        if self.done
+            || self.fetching.is_some()
+            || self.buffered.len() > self.low_watermark
+            || remaining == 0
+        {
             return;
         }
-        let pairs = usize::try_from(self.share(left)).unwrap_or(usize::MAX).min(limits::PAGE_PAIRS);
+        let pairs =
+            usize::try_from(self.share(remaining)).unwrap_or(usize::MAX).min(limits::PAGE_PAIRS);
         let scan = message::Scan {
             partition: self.partition.0.into(),
             start: self.start.clone(),
@@ -317,22 +317,22 @@ impl Part {
             bytes: u32::try_from(self.bytes).unwrap_or(u32::MAX),
             consistency: query.freshness.consistency.number(),
             nearest: query.freshness.nearest,
-            largest: u32::try_from(self.largest).ok(),
+            largest: u32::try_from(self.max_value_bytes).ok(),
             count_only: false,
             deleting: client.deleting,
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         // With more parts, the semaphore bounds the pages in flight.
-        if usize::from(self.parts) <= AT_ONCE
+        if usize::from(self.parts) <= CONCURRENCY
             && let Some(page) = fetch_batched(client, query, &scan)
         {
-            self.fetching = Some(Fetching { page, task: None, begun });
+            self.fetching = Some(PendingPage { page, task: None, started });
             return;
         }
-        let (places, page) = (Arc::clone(places), fetch(client.clone(), query, scan));
+        let (permits, page) = (Arc::clone(permits), fetch(client.clone(), query, scan));
         let page = tokio::spawn(async move {
-            // Never closed, so it is always had in the end.
-            let _place = places.acquire_owned().await;
+            // The semaphore is never closed, so this cannot fail.
+            let _permit = permits.acquire_owned().await;
             page.await
         });
         let task = Some(page.abort_handle());
@@ -341,19 +341,19 @@ impl Part {
                 Error::internal("fetching a page was interrupted").because(error)
             })?
         });
-        self.fetching = Some(Fetching { page: page.boxed(), task, begun });
+        self.fetching = Some(PendingPage { page: page.boxed(), task, started });
     }
 
-    /// About the most that this part may have of the next so many pairs. Keys are spread at random, so its share hardly
-    /// ever lies above the mean by more than a few times the root of it.
-    fn share(&self, left: u64) -> u64 {
-        let mean = left.div_ceil(self.divisor.into());
-        mean.saturating_add(4 * mean.isqrt() + 4).min(left)
+    /// A likely upper bound on this part's share of the next `remaining` pairs. Keys are distributed randomly, so the
+    /// share rarely exceeds the mean by more than a few times its square root.
+    fn share(&self, remaining: u64) -> u64 {
+        let mean = remaining.div_ceil(self.divisor.into());
+        mean.saturating_add(4 * mean.isqrt() + 4).min(remaining)
     }
 
-    /// Waits for the page that is under way; the number of the consistency it was read with.
-    async fn take_page(&mut self, query: &Query, most: usize) -> Result<Option<u32>> {
-        let Some(Fetching { page, .. }) = &mut self.fetching else { return Ok(None) };
+    /// Buffers the page in flight, and returns the wire number of its consistency.
+    async fn take_page(&mut self, query: &Query, max_page_bytes: usize) -> Result<Option<u32>> {
+        let Some(PendingPage { page, .. }) = &mut self.fetching else { return Ok(None) };
         let fetched = page.await;
         self.fetching = None;
         let mut page = fetched?;
@@ -364,31 +364,31 @@ impl Part {
         match (page.more, query.reverse) {
             (false, _) => {}
             (true, true) => self.end = Some(last.key.clone()),
-            (true, false) => self.start = just_behind(&last.key),
+            (true, false) => self.start = key_after(&last.key),
         }
         self.done = !page.more;
-        self.bytes = (self.bytes * GROWTH).min(most);
-        self.low = page.pairs.len() / 2;
+        self.bytes = (self.bytes * GROWTH).min(max_page_bytes);
+        self.low_watermark = page.pairs.len() / 2;
         if query.keys_only {
             page.pairs.iter_mut().for_each(|pair| pair.left_out = 0);
         }
-        match self.waiting.is_empty() {
-            true => self.waiting = page.pairs.into(),
-            false => self.waiting.extend(page.pairs),
+        match self.buffered.is_empty() {
+            true => self.buffered = page.pairs.into(),
+            false => self.buffered.extend(page.pairs),
         }
         Ok(page.consistency)
     }
 
     /// Whether the value of its next pair is still to be fetched.
     fn lacks_value(&self) -> bool {
-        self.waiting.front().is_some_and(|next| next.left_out > 0)
+        self.buffered.front().is_some_and(|next| next.left_out > 0)
     }
 
     fn next_key(&self) -> Option<&Bytes> {
-        self.waiting.front().map(|next| &next.key)
+        self.buffered.front().map(|next| &next.key)
     }
 
-    /// Asks for the next pair alone, with its value.
+    /// Fetches only the next pair, with its value.
     fn fetch_value(
         &self,
         client: &Client,
@@ -397,7 +397,7 @@ impl Part {
         let key = self.next_key().cloned().unwrap_or_default();
         let scan = message::Scan {
             partition: self.partition.0.into(),
-            end: Some(just_behind(&key)),
+            end: Some(key_after(&key)),
             start: key,
             pairs: 1,
             consistency: query.freshness.consistency.number(),
@@ -407,17 +407,17 @@ impl Part {
         fetch(client.clone(), query, scan)
     }
 
-    /// Puts what was found in the place of the next pair, which is given back.
+    /// Replaces the next pair with the fetched one, and returns the placeholder.
     fn take_value(&mut self, page: message::Page) -> Option<Pair> {
-        let without = self.waiting.pop_front()?;
+        let placeholder = self.buffered.pop_front()?;
         if let Some(pair) = page.pairs.into_iter().next() {
-            self.waiting.push_front(message::Pair { left_out: 0, ..pair });
+            self.buffered.push_front(message::Pair { left_out: 0, ..pair });
         }
-        Some(Pair::of(without))
+        Some(Pair::of(placeholder))
     }
 }
 
-/// Asks for a page.
+/// Fetches one page.
 pub(in crate::client) fn fetch(
     client: Client,
     query: &Query,
@@ -430,8 +430,7 @@ pub(in crate::client) fn fetch(
         if let Some(page) = fetch_batched(&client, &query, &scan) {
             return page.await;
         }
-        let operation = Some(execute::Operation::Scan(scan));
-        let execute = message::Execute { operation, ..message::Execute::default() };
+        let execute = execute::Operation::Scan(scan).into();
         match client.execute(partition, execute, freshness, timeout).await?.result {
             Some(executed::Result::Page(page)) => Ok(convert::detach(page)),
             _ => Err(unexpected()),
@@ -457,16 +456,16 @@ fn fetch_batched(
 
 /// The start and end of the keys that have the prefix and lie in the range.
 pub fn key_range(prefix: Bytes, start: Bytes, end: Option<Bytes>) -> (Bytes, Option<Bytes>) {
-    let end = end.into_iter().chain(behind(&prefix)).min();
+    let end = end.into_iter().chain(prefix_end(&prefix)).min();
     (start.max(prefix), end)
 }
 
-/// The first key behind that one.
-pub(in crate::client) fn just_behind(key: &[u8]) -> Bytes {
+/// The smallest key greater than `key`.
+pub(in crate::client) fn key_after(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// The next pair of a part, taken from it for the merge. The largest is the one that comes first.
+/// A part's next pair in the merge heap. The greatest comes first in scan order.
 #[derive(PartialEq, Eq)]
 struct Head {
     pair: message::Pair,
@@ -476,7 +475,7 @@ struct Head {
 
 impl Head {
     fn take(number: usize, part: &mut Part, reverse: bool) -> Option<Head> {
-        Some(Head { pair: part.waiting.pop_front()?, reverse, number })
+        Some(Head { pair: part.buffered.pop_front()?, reverse, number })
     }
 }
 

@@ -9,8 +9,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::claim_callers::Caller;
-use super::end::{Claim, claim_lost};
-use crate::client::coordination::renewal::{Holder, Renewal, Renewed};
+use super::claim_token::{Claim, claim_lost};
+use super::job::Job;
+use crate::client::coordination::holder::{Renewal, Resource};
 use crate::client::misuse::Misuse;
 use crate::client::operations::{Client, unexpected};
 use crate::client::retry::WhenBlocked;
@@ -23,56 +24,28 @@ use crate::types::queue::{JobId, queue_prefix};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Error, Freshness, Kind, Mutation, Result};
 
-/// The longest that one request waits at the leader.
+/// The maximum wait of one request at the leader.
 pub(super) const WAIT: Duration = Duration::from_secs(1);
 /// The pause after a failed request.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The jobs of one answer for which further requests are in flight.
-const AT_ONCE: usize = 16;
+/// Jobs of one reply whose follow-up requests run concurrently.
+const CONCURRENCY: usize = 16;
 
-/// A call gives up after so many claims in a row have expired before it got them.
+/// A call fails after this many consecutive claims have expired before arriving.
 const EXPIRED_CLAIMS: u32 = 3;
 
-/// A claimed job. Dropping the last clone retries it in the background, unless it has ended.
-#[derive(Clone)]
-pub struct Job {
-    /// Its claim.
-    pub claim: Claim,
-    /// Its value.
-    pub value: Bytes,
-    /// The delay if this attempt fails.
-    pub backoff: Duration,
-    /// Renews the claim.
-    pub holder: Arc<Holder>,
-}
+struct ClaimReply(Option<message::ClaimedJob>);
 
-struct Answer(Option<message::ClaimedJob>);
-
-impl TryFrom<message::Executed> for Answer {
+impl TryFrom<message::Executed> for ClaimReply {
     type Error = Error;
 
-    fn try_from(executed: message::Executed) -> Result<Answer> {
+    fn try_from(executed: message::Executed) -> Result<ClaimReply> {
         match executed.result {
-            Some(executed::Result::Claimed(job)) => Ok(Answer(Some(job))),
-            None => Ok(Answer(None)),
+            Some(executed::Result::Claimed(job)) => Ok(ClaimReply(Some(job))),
+            None => Ok(ClaimReply(None)),
             Some(_) => Err(unexpected()),
         }
-    }
-}
-
-impl Job {
-    /// Stops renewing after a call that ends the attempt. If the store has failed, the call can be repeated until the claim expires.
-    ///
-    /// # Errors
-    /// That of `result`.
-    pub fn end_with(&self, result: Result<()>) -> Result<()> {
-        match result.as_ref().map_err(Error::kind) {
-            Ok(()) | Err(Kind::Conflict) => _ = self.holder.detach(),
-            Err(Kind::InvalidArgument) => {}
-            Err(_) => self.holder.stop_renewing(),
-        }
-        result
     }
 }
 
@@ -89,12 +62,12 @@ impl Client {
     ) -> Result<Option<Job>> {
         let queue = queue_prefix(name)?;
         options.validate()?;
-        let (tell, told) = oneshot::channel();
-        if let Some(caller) = self.background.claims.attach(&queue, options, tell) {
+        let (sender, receiver) = oneshot::channel();
+        if let Some(caller) = self.background.claims.attach(&queue, options, sender) {
             self.spawn_claim(queue, options, caller, timeout);
         }
         let job =
-            told.await.map_err(|_| Error::new(Kind::Cancelled, "the client was closed"))??;
+            receiver.await.map_err(|_| Error::new(Kind::Cancelled, "the client was closed"))??;
         if let (Some(job), Some(consumer), false) = (&job, options.consumer, options.manual_renewal)
         {
             self.background.unfinished.add(consumer, options.ttl, &job.holder);
@@ -102,7 +75,7 @@ impl Client {
         Ok(job)
     }
 
-    /// Claims in a task, so that a job that arrives after its caller has left is returned at once.
+    /// Claims in a task, so that a job that arrives after its caller has cancelled is released at once.
     fn spawn_claim(
         &self,
         queue: Bytes,
@@ -111,24 +84,24 @@ impl Client {
         timeout: Duration,
     ) {
         let until = options.wait.and_then(|wait| Instant::now().checked_add(wait));
-        let left =
+        let remaining =
             move || until.map_or(WAIT, |until| until.saturating_duration_since(Instant::now()));
         let client = self.clone();
         let claim = async move {
-            let (begun, mut expired) = (Instant::now(), 0);
+            let (started, mut expired) = (Instant::now(), 0);
             let claimed = loop {
                 if options.consumer.is_some_and(|it| client.background.unfinished.is_overdue(it))
-                    && !left().is_zero()
+                    && !remaining().is_zero()
                 {
                     Misuse::UnfinishedJob.warn_async().await;
                 }
-                let jobs = client.claim_once(&queue, options, 1, left(), timeout).await;
+                let jobs = client.claim_once(&queue, options, 1, remaining(), timeout).await;
                 match jobs.map(|mut jobs| jobs.pop()) {
                     // That job is gone, and others may be ready.
                     Err(error)
                         if error.kind() == Kind::NotFound
-                            && (caller.has_left()
-                                || left().is_zero() && begun.elapsed() >= timeout) =>
+                            && (caller.is_cancelled()
+                                || remaining().is_zero() && started.elapsed() >= timeout) =>
                     {
                         break Ok(None);
                     }
@@ -136,15 +109,15 @@ impl Client {
                     Err(error) if error.kind() == Kind::Conflict => {
                         // Each such claim has used up an attempt of its job.
                         expired += 1;
-                        if expired >= EXPIRED_CLAIMS || caller.has_left() {
+                        if expired >= EXPIRED_CLAIMS || caller.is_cancelled() {
                             let message = "claims expire before they arrive; raise the ttl";
                             break Err(Error::new(Kind::Unavailable, message)
                                 .with("ttl_ms", options.ttl.as_millis()));
                         }
                     }
-                    claimed if caller.has_left() || left().is_zero() => break claimed,
+                    claimed if caller.is_cancelled() || remaining().is_zero() => break claimed,
                     Ok(None) => expired = 0,
-                    Err(error) if error.kind().retryable() => tokio::time::sleep(PAUSE).await,
+                    Err(error) if error.kind().retryable() => tokio::time::sleep(RETRY_DELAY).await,
                     claimed => break claimed,
                 }
             };
@@ -192,21 +165,21 @@ impl Client {
             count,
             wait_ms,
         });
-        let _room = self.in_flight.take(command.weight())?;
-        let (sent, partition) = (self.seam.clock.monotonic(), self.layout.leaf_of(queue));
-        let answer = self.settle_renewed(
+        let _permit = self.in_flight.take(command.weight())?;
+        let (sent, partition) = (self.env.clock.monotonic(), self.layout.leaf_of(queue));
+        let reply = self.submit_with(
             partition,
             command,
             WhenBlocked::Retry,
             timeout.saturating_add(wait),
             |_| {},
         );
-        let Answer(Some(mut first)) = answer.await? else { return Ok(Vec::new()) };
+        let ClaimReply(Some(mut first)) = reply.await? else { return Ok(Vec::new()) };
         let others = std::mem::take(&mut first.others);
         let all = stream::iter([first].into_iter().chain(others));
         let mut held: Vec<_> = all
             .map(|job| self.hold(queue, job, options, sent, timeout))
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENCY)
             .collect()
             .await;
         if held.iter().any(Result::is_ok) {
@@ -252,13 +225,13 @@ impl Client {
                 return Err(Error::new(Kind::NotFound, "the job was deleted"));
             }
         };
-        let (renewal, now) = (Renewal::manual_if(manual_renewal), self.seam.clock.monotonic());
+        let (renewal, now) = (Renewal::manual_if(manual_renewal), self.env.clock.monotonic());
         if renewal.is_due_at_start(ttl, now.saturating_sub(sent)) {
             self.renew_claim(&claim, ttl, timeout).boxed().await.inspect_err(release)?;
             sent = now;
         }
-        let backoff = options.delay_after(attempts, self.seam.entropy.next_u64());
-        let holder = Holder::start(self, Renewed::Job(claim.clone(), backoff), ttl, renewal, sent);
+        let backoff = options.delay_after(attempts, self.env.entropy.next_u64());
+        let holder = self.start_holder(Resource::Job(claim.clone(), backoff), ttl, renewal, sent);
         Ok(Job { claim, value, backoff, holder: Arc::new(holder) })
     }
 }

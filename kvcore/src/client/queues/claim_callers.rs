@@ -11,7 +11,7 @@ use tokio::sync::oneshot::Sender;
 
 use crate::types::consumer::ClaimOptions;
 
-/// Where the task of a claim sends its result.
+/// The recipient of a claim task's result.
 pub(in crate::client) struct Caller<T> {
     /// The queue, and the options that the job depends on.
     request: (Bytes, ClaimOptions),
@@ -20,14 +20,14 @@ pub(in crate::client) struct Caller<T> {
 }
 
 impl<T> Caller<T> {
-    /// Whether nobody waits. Once true, it stays true.
-    pub(super) fn has_left(&self) -> bool {
+    /// Once true, it stays true.
+    pub(super) fn is_cancelled(&self) -> bool {
         let mut result = self.result.lock();
         result.take_if(|sender| sender.is_closed());
         result.is_none()
     }
 
-    /// Returns the value if nobody waits.
+    /// Returns the value if the caller has cancelled.
     pub(super) fn send(&self, value: T) -> Result<(), T> {
         let Some(sender) = self.result.lock().take() else { return Err(value) };
         sender.send(value)
@@ -80,25 +80,25 @@ mod tests {
 
     #[test]
     fn only_an_equal_cancelled_claim_is_taken_over() {
-        let (callers, usual) = (Callers::default(), ClaimOptions::default());
+        let (callers, default) = (Callers::default(), ClaimOptions::default());
         let attach = |queue: &'static str, options| {
             let (sender, receiver) = channel::<u8>();
             (callers.attach(&queue.into(), options, sender), receiver)
         };
-        let (first, waiting) = attach("a", usual);
-        assert!(attach("a", usual).0.is_some());
+        let (first, waiting) = attach("a", default);
+        assert!(attach("a", default).0.is_some());
         drop(waiting);
-        assert!(attach("b", usual).0.is_some());
-        assert!(attach("a", ClaimOptions { max_attempts: 1, ..usual }).0.is_some());
-        assert!(attach("a", ClaimOptions { wait: Some(Duration::ZERO), ..usual }).0.is_some());
+        assert!(attach("b", default).0.is_some());
+        assert!(attach("a", ClaimOptions { max_attempts: 1, ..default }).0.is_some());
+        assert!(attach("a", ClaimOptions { wait: Some(Duration::ZERO), ..default }).0.is_some());
 
-        let (second, mut waiting) = attach("a", usual);
+        let (second, mut waiting) = attach("a", default);
         assert!(second.is_none());
         first.unwrap().send(7).unwrap();
         assert_eq!(waiting.try_recv(), Ok(7));
 
-        let ending = attach("a", usual).0.unwrap();
-        assert!(ending.has_left());
-        assert!(attach("a", usual).0.is_some());
+        let ending = attach("a", default).0.unwrap();
+        assert!(ending.is_cancelled());
+        assert!(attach("a", default).0.is_some());
     }
 }

@@ -38,14 +38,14 @@ impl Client {
     pub async fn requeue_dead_jobs(&self, name: &[u8], timeout: Duration) -> Result<u64> {
         let (queue, mut requeued) = (queue_prefix(name)?, 0);
         let all = async {
-            // No more than there were at first, because jobs may die again as fast as they are requeued.
-            let mut left = u64::MAX;
-            while left > 0 {
-                let page = left.min(LISTED_JOBS.into()) as u32;
+            // Limited to the initial count, because requeued jobs may be dead-lettered again at the same rate.
+            let mut remaining = u64::MAX;
+            while remaining > 0 {
+                let page = remaining.min(LISTED_JOBS.into()) as u32;
                 let listed = self.inspect_queue(&queue, page, Duration::ZERO, timeout).await;
                 let listed = listed.map_err(nothing_applied)?;
                 requeued += self.requeue(&queue, &listed.dead_ids, timeout).await?;
-                left = left.min(listed.dead).saturating_sub(page.into());
+                remaining = remaining.min(listed.dead).saturating_sub(page.into());
             }
             Ok::<_, Error>(())
         };
@@ -62,11 +62,11 @@ impl Client {
     /// Requeues those of the jobs that are dead in one commit, and returns their number.
     async fn requeue(&self, queue: &[u8], ids: &[String], timeout: Duration) -> Result<u64> {
         let ids = ids.iter().map(|id| JobId::parse(id)).collect::<Result<Vec<_>>>()?;
-        let begun = Instant::now();
-        let left = || timeout.saturating_sub(begun.elapsed());
+        let started = Instant::now();
+        let remaining = || timeout.saturating_sub(started.elapsed());
         loop {
             let keys = ids.iter().map(|id| id.state_key(queue)).collect();
-            let states = self.get_many(keys, Freshness::default(), left()).await;
+            let states = self.get_many(keys, Freshness::default(), remaining()).await;
             let (mut checks, mut writes) = (Vec::new(), Vec::new());
             for (id, found) in ids.iter().zip(states.map_err(nothing_applied)?) {
                 if let Some((state, revision)) = found.map_err(nothing_applied)?.value
@@ -78,7 +78,7 @@ impl Client {
                 }
             }
             let count = checks.len() as u64;
-            match self.commit(None, Part::new(checks, writes), left()).await {
+            match self.commit(None, Part::new(checks, writes), remaining()).await {
                 Err(error) if error.kind() == Kind::Conflict => {}
                 committed => return committed.map(|_| count),
             }

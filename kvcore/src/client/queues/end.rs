@@ -5,46 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::claim_token::{Claim, claim_lost};
 use crate::client::operations::Client;
-use crate::types::consumer::{JobOutcome, encode_death, error_text};
-use crate::types::expiry::{Expiry, Fence};
-use crate::types::queue::{JobId, JobState, Phase};
+use crate::types::consumer::{JobOutcome, encode_dead_letter, error_text};
+use crate::types::expiry::Expiry;
+use crate::types::queue::{JobState, Phase};
 use crate::types::transaction::Part;
-use crate::types::{Change, Error, Kind, Result, Revision, limits};
-
-/// All that it takes to renew or end the claim of a job.
-#[derive(Clone, Debug)]
-pub struct Claim {
-    /// The prefix of the queue's keys.
-    pub queue: Bytes,
-    /// The job.
-    pub id: JobId,
-    /// The revision of its state.
-    pub token: Revision,
-    /// Its attempts, including this one.
-    pub attempts: u32,
-    /// Whether it gets no further attempt.
-    pub last: bool,
-}
-
-impl Claim {
-    /// The condition that it is not lost.
-    pub fn fence(&self) -> Fence {
-        Fence { key: self.id.state_key(&self.queue), token: self.token }
-    }
-
-    /// The writes that acknowledge the job.
-    pub fn deletes(&self) -> Vec<Change> {
-        [self.id.value_key(&self.queue), self.id.state_key(&self.queue)]
-            .map(|key| Change::Delete { key })
-            .into()
-    }
-}
-
-pub(in crate::client) fn claim_lost() -> Error {
-    let message = "the job is no longer claimed by this consumer, so nothing was written: it was acknowledged, retried or deleted, or the claim expired; claim the next job";
-    Error::new(Kind::Conflict, message)
-}
+use crate::types::{Change, Error, Kind, Result, limits};
 
 /// The write that makes a job ready after a delay.
 pub(super) fn schedule(key: Bytes, attempts: u32, delay: Duration) -> Result<(Change, Expiry)> {
@@ -52,10 +19,7 @@ pub(super) fn schedule(key: Bytes, attempts: u32, delay: Duration) -> Result<(Ch
         Duration::ZERO => (Phase::Ready, Expiry::Never),
         _ if delay <= limits::LONGEST_TTL => (Phase::Delayed, Expiry::After(delay)),
         _ => {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "delay is out of range (0 to 100 years)",
-            ));
+            return Err(Error::invalid_argument("delay is out of range (0 to 100 years)"));
         }
     };
     Ok((Change::Put { key, value: JobState { phase, attempts }.encode() }, expiry))
@@ -93,7 +57,7 @@ impl Client {
     }
 
     async fn move_to_dead(&self, claim: &Claim, error: &str, timeout: Duration) -> Result<()> {
-        let (&Claim { ref queue, id, attempts, .. }, begun) = (claim, Instant::now());
+        let (&Claim { ref queue, id, attempts, .. }, started) = (claim, Instant::now());
         let commit = |error: &str| {
             let (key, value) =
                 (id.state_key(queue), JobState { phase: Phase::Dead, attempts }.encode());
@@ -101,19 +65,15 @@ impl Client {
                 "" => Change::Delete { key: id.error_key(queue) },
                 _ => Change::Put {
                     key: id.error_key(queue),
-                    value: encode_death(self.time().now_ms(), error),
+                    value: encode_dead_letter(self.time().now_ms(), error),
                 },
             };
             let part = Part::new([], vec![Change::Put { key, value }, record]);
-            self.commit_fenced(
-                None,
-                part,
-                Some(claim.fence()),
-                timeout.saturating_sub(begun.elapsed()),
-            )
+            let remaining = timeout.saturating_sub(started.elapsed());
+            self.commit_fenced(None, part, Some(claim.fence()), remaining)
         };
         match commit(error).await {
-            // A queue that has reached its size quota takes only the state.
+            // A queue that has reached its size quota accepts only the state.
             Err(refusal) if refusal.kind() == Kind::TooLarge => commit("").await?,
             committed => committed?,
         };

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::end::{Claim, schedule};
+use super::claim_token::Claim;
+use super::end::schedule;
 use crate::client::operations::{Attempt, Client};
 use crate::client::transaction::commit::{fenced, nothing_applied};
 use crate::types::expiry::{Expiry, Fence};
@@ -14,14 +15,14 @@ use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, SessionId, limits};
 
 /// Cluster time that goes back by more than this was wrong, and job ids follow it.
-const LARGEST_CORRECTION_MS: u64 = 5000;
+const MAX_CORRECTION_MS: u64 = 5000;
 /// The most jobs that one call adds. Each is two writes.
-const JOBS_AT_ONCE: usize = limits::BATCH_OPERATIONS / 2;
+const MAX_JOBS_PER_CALL: usize = limits::BATCH_OPERATIONS / 2;
 
 /// The time and the counter of the next job id. A transaction adds its jobs in the order of their ids, so neither a small
 /// correction of cluster time nor an overflow of the counter may lower them.
 fn next_position((latest_ms, counter): (u64, u16), now_ms: u64) -> (u64, u16) {
-    if latest_ms.checked_sub(now_ms).is_none_or(|back| back > LARGEST_CORRECTION_MS) {
+    if latest_ms.checked_sub(now_ms).is_none_or(|back| back > MAX_CORRECTION_MS) {
         return (now_ms, 0);
     }
     counter.checked_add(1).map_or((latest_ms + 1, 0), |counter| (latest_ms, counter))
@@ -48,18 +49,13 @@ impl Client {
                 let (now_ms, mut latest) =
                     (self.time().now_ms(), self.background.latest_job.lock());
                 *latest = next_position(*latest, now_ms);
-                JobId::new(latest.0, latest.1, self.seam.entropy.next_u64())
+                JobId::new(latest.0, latest.1, self.env.entropy.next_u64())
             }
         };
         let (state, expiry) = schedule(id.state_key(queue), 0, delay)?;
         let writes = vec![Change::Put { key: id.value_key(queue), value }, state];
-        Ok((
-            id,
-            Part {
-                expiries: [Expiry::Never, expiry].into_iter().collect(),
-                ..Part::new([], writes)
-            },
-        ))
+        let expiries = [Expiry::Never, expiry].into_iter().collect();
+        Ok((id, Part { expiries, ..Part::new([], writes) }))
     }
 
     /// Adds a job. `attempt` numbers it in the caller's own session.
@@ -74,10 +70,10 @@ impl Client {
         delay: Duration,
         timeout: Duration,
     ) -> Result<JobId> {
-        let (queue, begun) = (queue_prefix(name)?, Instant::now());
+        let (queue, started) = (queue_prefix(name)?, Instant::now());
         let (id, part) = self.new_job(&queue, value, delay, attempt)?;
         self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
-        self.commit(attempt, part, timeout.saturating_sub(begun.elapsed())).await.map(|_| id)
+        self.commit(attempt, part, timeout.saturating_sub(started.elapsed())).await.map(|_| id)
     }
 
     /// Adds jobs atomically, in this order.
@@ -92,9 +88,9 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<JobId>> {
         queue_prefix(&name)?;
-        if values.len() > JOBS_AT_ONCE {
+        if values.len() > MAX_JOBS_PER_CALL {
             let error = Error::new(Kind::TooLarge, "too many jobs for one call; add them in parts");
-            return Err(error.with("count", values.len()).with("limit", JOBS_AT_ONCE));
+            return Err(error.with("count", values.len()).with("limit", MAX_JOBS_PER_CALL));
         }
         let jobs = values.into_iter().map(|value| (name.clone(), value, delay)).collect();
         Ok(self.commit_jobs(None, Part::default(), None, &[], jobs, timeout).await?.1)
@@ -113,11 +109,12 @@ impl Client {
         delay: Duration,
         timeout: Duration,
     ) -> Result<JobId> {
-        let (queue, begun) = (queue_prefix(name)?, Instant::now());
-        let (key, left) = (dedup_key(&queue, key)?, || timeout.saturating_sub(begun.elapsed()));
+        let (queue, started) = (queue_prefix(name)?, Instant::now());
+        let (key, remaining) =
+            (dedup_key(&queue, key)?, || timeout.saturating_sub(started.elapsed()));
         if !(Duration::from_millis(1)..=limits::LONGEST_TTL).contains(&window) {
             let message = "the deduplication window is out of range (1 ms to 100 years)";
-            return Err(Error::new(Kind::InvalidArgument, message));
+            return Err(Error::invalid_argument(message));
         }
         let (id, mut part) = self.new_job(&queue, value, delay, None)?;
         part.checks.push((0, Check::absent(key.clone())));
@@ -125,7 +122,7 @@ impl Client {
         part.writes.push(Change::Put { key: key.clone(), value: id.to_string().into() });
         self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
         loop {
-            let refusal = match self.commit(None, part.clone(), left()).await {
+            let refusal = match self.commit(None, part.clone(), remaining()).await {
                 // A full queue may have the job already.
                 Err(error)
                     if matches!(
@@ -137,7 +134,7 @@ impl Client {
                 }
                 committed => return committed.map(|_| id),
             };
-            let found = self.get(key.clone(), Freshness::default(), left()).await;
+            let found = self.get(key.clone(), Freshness::default(), remaining()).await;
             match found.map_err(nothing_applied)?.value {
                 Some((earlier, _)) => return JobId::parse(&String::from_utf8_lossy(&earlier)),
                 // The window has just ended.
@@ -161,7 +158,7 @@ impl Client {
         jobs: Vec<(Bytes, Bytes, Duration)>,
         timeout: Duration,
     ) -> Result<(Vec<Outcome>, Vec<JobId>)> {
-        let (begun, writes) = (Instant::now(), part.writes.len());
+        let (started, writes) = (Instant::now(), part.writes.len());
         let (mut ids, mut any_queue) = (Vec::new(), None);
         for (index, (name, value, delay)) in (0_u64..).zip(jobs) {
             // Ids derive from the attempt. The index goes into bits that its sequence does not change.
@@ -180,8 +177,9 @@ impl Client {
             self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
         }
         let fences = Vec::from_iter(acks.iter().map(Claim::fence).chain(fence));
-        let left = timeout.saturating_sub(begun.elapsed());
-        let mut outcomes = fenced(part, &fences, |part| self.commit(attempt, part, left)).await?;
+        let remaining = timeout.saturating_sub(started.elapsed());
+        let mut outcomes =
+            fenced(part, &fences, |part| self.commit(attempt, part, remaining)).await?;
         outcomes.truncate(writes);
         Ok((outcomes, ids))
     }
@@ -192,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_rise_unless_the_time_was_far_ahead() {
+    fn ids_increase_unless_the_clock_was_far_ahead() {
         assert_eq!(next_position((9000, 7), 9001), (9001, 0));
         assert_eq!(next_position((9000, 7), 8000), (9000, 8));
         assert_eq!(next_position((9000, u16::MAX), 9000), (9001, 0));

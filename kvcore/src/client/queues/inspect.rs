@@ -7,11 +7,11 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
-use crate::client::kv::scan::{Query, Scan, behind, just_behind};
+use crate::client::kv::scan::{Query, Scan, key_after, prefix_end};
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::convert;
 use crate::rpc::message::{self, coordinate::Step, executed};
-use crate::types::consumer::decode_death;
+use crate::types::consumer::decode_dead_letter;
 use crate::types::key_groups::QUEUES;
 use crate::types::queue::{
     DeadJob, JobId, JobState, LISTED_JOBS, Phase, QueueInfo, QueueStats, check_queue_prefix,
@@ -21,8 +21,8 @@ use crate::types::{Error, Freshness, Kind, Result};
 
 /// The keys that a listing reads before it skips to the next queue.
 const PAGE_KEYS: u64 = 256;
-/// Queues that are counted at once.
-const AT_ONCE: usize = 32;
+/// Queues counted concurrently.
+const CONCURRENCY: usize = 32;
 /// The most queues in a listing.
 const LISTED_QUEUES: usize = 50_000;
 
@@ -46,7 +46,7 @@ impl Client {
         let counted = stream::iter(self.queue_names(timeout).await?).map(|name| async move {
             self.queue_stats(&name, timeout).await.map(|stats| QueueInfo { name, stats })
         });
-        let mut queues: Vec<_> = counted.buffered(AT_ONCE).try_collect().await?;
+        let mut queues: Vec<_> = counted.buffered(CONCURRENCY).try_collect().await?;
         queues.retain(|queue| queue.stats != QueueStats::default());
         Ok(queues)
     }
@@ -54,13 +54,13 @@ impl Client {
     async fn queue_names(&self, timeout: Duration) -> Result<BTreeSet<Bytes>> {
         let (mut names, mut start) = (BTreeSet::new(), Bytes::from_static(QUEUES));
         while names.len() <= LISTED_QUEUES {
-            let (end, limit) = (behind(QUEUES), Some(PAGE_KEYS));
+            let (end, limit) = (prefix_end(QUEUES), Some(PAGE_KEYS));
             let query = Query { start, end, limit, keys_only: true, timeout, ..Query::default() };
             let pairs = Scan::new(self.clone(), query).next().await?;
             let Some(last) = pairs.last() else { return Ok(names) };
             start = JobId::queue_of(&last.key)
-                .and_then(behind)
-                .unwrap_or_else(|| just_behind(&last.key));
+                .and_then(prefix_end)
+                .unwrap_or_else(|| key_after(&last.key));
             let queues = pairs.iter().filter_map(|pair| JobId::queue_of(&pair.key));
             let valid = queues.filter(|queue| check_queue_prefix(queue).is_ok());
             names.extend(valid.map(queue_name).map(Bytes::copy_from_slice));
@@ -80,28 +80,27 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<DeadJob>> {
         if limit > LISTED_JOBS {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "limit must be at most 1000; requeue or delete those jobs to see the next",
             ));
         }
-        let (queue, begun, mut keys) = (queue_prefix(name)?, Instant::now(), Vec::new());
+        let (queue, started, mut keys) = (queue_prefix(name)?, Instant::now(), Vec::new());
         let listed = self.inspect_queue(&queue, limit, Duration::ZERO, timeout).await?;
         for id in &listed.dead_ids {
             let id = JobId::parse(id)?;
             keys.extend([id.value_key(&queue), id.state_key(&queue), id.error_key(&queue)]);
         }
         let found = self
-            .get_many(keys, Freshness::default(), timeout.saturating_sub(begun.elapsed()))
+            .get_many(keys, Freshness::default(), timeout.saturating_sub(started.elapsed()))
             .await?;
         let found = found.into_iter().map(|it| Ok(it?.value)).collect::<Result<Vec<_>>>()?;
         let times = listed.died_at_ms.into_iter().chain(std::iter::repeat(0));
         let jobs = listed.dead_ids.into_iter().zip(times).zip(found.as_chunks().0);
-        let jobs = jobs.filter_map(|((id, listed_ms), [value, state, death])| {
+        let jobs = jobs.filter_map(|((id, listed_ms), [value, state, record])| {
             let attempts = JobState::in_phase(&state.as_ref()?.0, Phase::Dead)?.attempts;
             // Unlike the time in the list, that in the key survives a restore.
-            let death = death.as_ref().and_then(|it| decode_death(&it.0));
-            let (died_at_ms, error) = death.unwrap_or((listed_ms, String::new()));
+            let record = record.as_ref().and_then(|it| decode_dead_letter(&it.0));
+            let (died_at_ms, error) = record.unwrap_or((listed_ms, String::new()));
             Some(DeadJob {
                 id,
                 attempts,
@@ -124,8 +123,7 @@ impl Client {
         let (partition, wait_ms) = (self.partition(queue), convert::millis(wait) as u32);
         let step =
             Step::InspectQueue(message::InspectQueue { queue: queue.clone(), dead, wait_ms });
-        let (operation, timeout) = (Some(convert::coordinate(step)), timeout.saturating_add(wait));
-        let execute = message::Execute { operation, ..message::Execute::default() };
+        let (execute, timeout) = (convert::coordinate(step).into(), timeout.saturating_add(wait));
         match self.execute(partition, execute, Freshness::default(), timeout).await?.result {
             Some(executed::Result::Queue(inspected)) => Ok(inspected),
             _ => Err(unexpected()),

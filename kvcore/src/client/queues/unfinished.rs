@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::client::coordination::renewal::Holder;
+use crate::client::coordination::holder::Holder;
 
 /// The automatically renewed claims of the consumers that identify themselves.
 #[derive(Default)]

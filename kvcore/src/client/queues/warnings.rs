@@ -2,20 +2,15 @@
 
 use std::fmt::Arguments;
 use std::io::Write;
-use std::sync::Arc;
 
 use futures::FutureExt;
-use parking_lot::Mutex;
 
-use super::end::Claim;
+use super::claim_token::Claim;
 use crate::client::operations::Client;
 use crate::types::queue::queue_label;
 
-/// Further warnings are dropped while so many bytes wait for stderr.
+/// Further warnings are dropped while this many bytes wait for stderr.
 const PENDING_BYTES: usize = 256 * 1024;
-
-/// The lines that wait for stderr; `None` unless a thread is writing them.
-pub(in crate::client) type Warnings = Arc<Mutex<Option<String>>>;
 
 impl Client {
     pub(super) fn warn_of_job(

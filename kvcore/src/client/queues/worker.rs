@@ -1,4 +1,4 @@
-//! A worker as its program sees it: the jobs to run, their outcomes, and stopping.
+//! A worker's interface to the program: the jobs to run, their outcomes, and stopping.
 //!
 //! Invariant: a job holds one of `concurrency` slots from before its claim until its handler returns, even after its time
 //! limit. So the worker claims no job that it cannot run at once.
@@ -12,15 +12,15 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
-use super::claim::Job;
+use super::job::Job;
 use crate::client::operations::Client;
 use crate::types::consumer::{JobOutcome, WorkerOptions, error_text};
 use crate::types::queue::queue_prefix;
 use crate::types::{Error, Kind, Result};
 
 const MAX_QUEUES: usize = 64;
-/// A renewal can learn of a handler's own acknowledgement before the handler does. This is the wait for that reply.
-const OWN_REPLY: Duration = Duration::from_secs(1);
+/// A renewal can see the claim gone before the handler's own acknowledgement returns. This is the wait for that reply.
+const ACK_REPLY_WAIT: Duration = Duration::from_secs(1);
 const LOST: &str = "the claim was lost before the handler returned";
 
 /// A worker only moves forward through these.
@@ -40,7 +40,7 @@ pub struct Worker {
     /// The key prefixes of its queues.
     pub(super) queues: BTreeSet<Bytes>,
     pub(super) options: WorkerOptions,
-    /// That of each request.
+    /// The timeout of each request.
     pub(super) timeout: Duration,
     /// Granted in order of arrival, so that busy queues take turns.
     pub(super) slots: Arc<Semaphore>,
@@ -106,7 +106,7 @@ impl Worker {
         let queues =
             names.iter().map(|name| queue_prefix(name)).collect::<Result<BTreeSet<_>>>()?;
         if !(1..=MAX_QUEUES).contains(&queues.len()) {
-            let error = Error::new(Kind::InvalidArgument, "a worker serves 1 to 64 queues");
+            let error = Error::invalid_argument("a worker serves 1 to 64 queues");
             return Err(error.with("queues", queues.len()));
         }
         let worker = Arc::new(Worker {
@@ -159,7 +159,7 @@ impl Worker {
     /// The error that has stopped it.
     pub async fn stopped(&self) -> Result<()> {
         self.reached(Stage::Stopped).await;
-        self.error.lock().as_ref().map_or(Ok(()), |error| Err(error.again()))
+        self.error.lock().as_ref().map_or(Ok(()), |error| Err(error.duplicate()))
     }
 
     pub(super) fn fail(&self, error: Error) {
@@ -214,7 +214,7 @@ impl Worker {
                     Err(_) => (JobOutcome::Failed("the handler ended without a result".into()), false),
                 },
                 () = self.reached(Stage::Releasing) => (JobOutcome::Released, false),
-                () = taken_away(&job) => (JobOutcome::Released, false),
+                () = claim_revoked(&job) => (JobOutcome::Released, false),
                 () = tokio::time::sleep(limit) => {
                     (JobOutcome::Failed(format!("the handler exceeded its time limit of {limit:?}")), false)
                 }
@@ -255,10 +255,10 @@ impl Worker {
 }
 
 /// Completes if a job's claim is lost, unless its handler has ended it.
-async fn taken_away(Job { holder, .. }: &Job) {
+async fn claim_revoked(Job { holder, .. }: &Job) {
     holder.lost().await;
     if !holder.is_overdue() {
-        tokio::time::sleep(OWN_REPLY).await;
+        tokio::time::sleep(ACK_REPLY_WAIT).await;
     }
     if holder.was_ended_by_holder() || holder.outcome().is_some() {
         std::future::pending().await

@@ -9,7 +9,8 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::claim::{Job, WAIT};
+use super::claim::WAIT;
+use super::job::Job;
 use super::worker::{Stage, Worker, closed};
 use crate::types::consumer::JobOutcome;
 use crate::types::queue::{CLAIMED_JOBS, queue_label};
@@ -19,13 +20,13 @@ use crate::types::{Error, Kind, Result};
 /// How long the handlers of a batch get to return, so that one commit acknowledges them and one claim refills their slots.
 const BATCH_WAIT: Duration = Duration::from_millis(1);
 /// The pause after a failed request.
-const PAUSE: Duration = Duration::from_millis(250);
-/// The least time between polls, because nodes of older versions answer without waiting.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The minimum time between polls, because nodes of older versions answer without waiting.
 const POLL: Duration = Duration::from_millis(50);
 /// How long a stopping worker waits for a claim in flight, in order to release its jobs.
-const LAST_CLAIM: Duration = Duration::from_secs(2);
-/// How long it tries to store outcomes after the stop timeout.
-const LAST_OUTCOMES: Duration = Duration::from_secs(5);
+const FINAL_CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the worker tries to store outcomes after the stop timeout.
+const FINAL_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between warnings during an outage.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the worker checks whether interrupted handlers block it.
@@ -33,7 +34,7 @@ const BLOCKED_CHECK: Duration = Duration::from_secs(3);
 
 type Claimed = Vec<(Job, OwnedSemaphorePermit)>;
 
-/// Whether waiting cannot help.
+/// Whether retrying cannot help.
 fn is_permanent(error: &Error) -> bool {
     error.kind().is_denial()
         || matches!(error.kind(), Kind::InvalidArgument | Kind::TooLarge | Kind::Unsupported)
@@ -52,7 +53,7 @@ impl Worker {
                 _ = closing.wait_for(|closing| *closing) => if self.is_running() { self.fail(closed()) },
             }
             self.stop_now();
-            sleep(LAST_OUTCOMES).await;
+            sleep(FINAL_STORE_TIMEOUT).await;
             self.warn("the worker stopped while the store was unavailable, so its last jobs may run again");
         };
         let queues = FuturesUnordered::from_iter(self.queues.iter().map(|it| self.serve(it)));
@@ -120,7 +121,7 @@ impl Worker {
         }
     }
 
-    /// Claims at least one job, through outages. Returns none if the worker stops.
+    /// Claims at least one job, retrying during outages. Returns none if the worker stops.
     async fn claim(&self, queue: &Bytes) -> Claimed {
         let (mut is_idle, mut warned) = (false, None::<Instant>);
         while self.is_running() {
@@ -145,7 +146,7 @@ impl Worker {
                             format_args!("the worker cannot claim jobs, and keeps trying: {error}"),
                         );
                     }
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
             is_idle = true;
@@ -178,16 +179,16 @@ impl Worker {
             jobs = self.client.claim_once(queue, self.options.claim(), count, wait, self.timeout) => {
                 Ok(jobs?.into_iter().zip(slots).collect())
             }
-            () = self.reached(Stage::Stopping).then(|()| sleep(LAST_CLAIM)) => Ok(Vec::new()),
+            () = self.reached(Stage::Stopping).then(|()| sleep(FINAL_CLAIM_TIMEOUT)) => Ok(Vec::new()),
         }
     }
 
     /// Waits for a ready job for a limited time, without claiming it.
     async fn has_ready_job(&self, queue: &Bytes) -> Result<bool> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let ready = self.client.inspect_queue(queue, 0, WAIT, self.timeout).await?.ready > 0;
         if !ready {
-            sleep_until(begun + POLL).await;
+            sleep_until(started + POLL).await;
         }
         Ok(ready)
     }
@@ -204,7 +205,7 @@ impl Worker {
         }
     }
 
-    /// Stores one outcome, through outages.
+    /// Stores one outcome, retrying during outages.
     async fn store(&self, (job, outcome): (Job, JobOutcome), mut maybe_stored: bool) {
         let (claim, mut warned) = (&job.claim, false);
         while let Err(error) = self.client.end_job(claim, &outcome, job.backoff, self.timeout).await
@@ -219,13 +220,13 @@ impl Worker {
                     format_args!("the outcome is not stored, so the job may run again: {error}"),
                 );
             }
-            // A node that is low on space takes only claims and acknowledgements, and those must go on to free it.
+            // A node low on space accepts only claims and acknowledgements, which must continue in order to free space.
             let is_refused = error.kind() == Kind::StorageFull && outcome != JobOutcome::Done;
             if is_lost || is_refused || is_permanent(&error) {
                 return;
             }
             maybe_stored |= error.kind().maybe_applied();
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }

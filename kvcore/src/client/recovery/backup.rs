@@ -1,4 +1,4 @@
-//! Takes a backup: asks a node for a cut, then copies the view of each partition, block by block.
+//! Takes a backup: requests a consistent cut (a point-in-time view of every partition), then copies each view in blocks.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -15,22 +15,22 @@ use crate::backup::{
 };
 use crate::client::operations::Client;
 use crate::client::retry;
-use crate::client::routing::way::Way;
+use crate::client::routing::mode::RoutingMode;
 use crate::rpc::message::{self, BackupReply, backup::Step};
 use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, Kind, NodeId, Result};
 
-/// How long a cut may pause writes. After this many attempts for which that was too short, each further one doubles it.
+/// How long a cut may pause writes. After `SHORT_PAUSES` attempts that needed longer, it doubles with each attempt.
 const FIRST_PAUSE_MS: u32 = 150;
 const SHORT_PAUSES: usize = 3;
 const DOUBLINGS: usize = 4;
-/// How often a backup to a file starts over because a node has lost its views.
+/// The maximum restarts of a backup to a file after a node has lost its views.
 const RESTARTS: usize = 3;
-/// How often the views are renewed, and the timeout of that.
-const RENEWAL: Duration = Duration::from_secs(5);
+/// The interval and timeout of view renewals.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the thread that writes is told.
+/// A message to the writer thread.
 enum Output {
     Begin(Box<Header>),
     /// With the number of complete partitions.
@@ -66,12 +66,14 @@ impl Client {
             Some(info) => {
                 // The backup is good even if the cluster cannot record it, as below feature level 10.
                 let done = message::operate::Action::BackupDone(info.created_ms);
-                if let Err(error) = self.operate(done, timeout.min(RENEWAL)).await {
+                if let Err(error) = self.operate(done, timeout.min(RENEWAL_INTERVAL)).await {
                     tracing::debug!(%error, "cannot record the time of the backup");
                 }
                 Ok(info)
             }
-            None => Err(copied.err().unwrap_or_else(|| Error::internal("the backup has no end"))),
+            None => {
+                Err(copied.err().unwrap_or_else(|| Error::internal("the backup ended prematurely")))
+            }
         }
     }
 
@@ -83,12 +85,12 @@ impl Client {
         timeout: Duration,
     ) -> Result<()> {
         loop {
-            let cut = self.cut(timeout.min(retry::LONGEST)).await?;
+            let cut = self.cut(timeout.min(retry::MAX_TIMEOUT)).await?;
             let copied = tokio::select! {
                 copied = self.copy(&cut, output, rate, timeout).boxed() => copied,
                 never = self.renew(&cut).boxed() => match never {},
             };
-            self.keep(&cut, false).await;
+            self.retain_views(&cut, false).await;
             match copied {
                 Err(error)
                     if matches!(
@@ -96,12 +98,12 @@ impl Client {
                         Kind::NotFound | Kind::Unavailable | Kind::Timeout
                     ) =>
                 {
-                    let Some(left) = restarts.checked_sub(1) else {
+                    let Some(remaining) = restarts.checked_sub(1) else {
                         let message = "a node that held a part of the backup has stopped or is unreachable; run the backup again";
                         return Err(Error::new(Kind::Unavailable, message).because(error));
                     };
                     tracing::warn!(%error, "a node has lost its part of the backup; starting over");
-                    restarts = left;
+                    restarts = remaining;
                 }
                 copied => return copied,
             }
@@ -125,7 +127,7 @@ impl Client {
                 .await
             {
                 Ok(reply) => return reply.try_into(),
-                Err(error) => self.way.failed(None, error),
+                Err(error) => self.routing.on_failure(None, error),
             };
             match error.kind() {
                 Kind::Conflict => conflicts += 1,
@@ -140,7 +142,7 @@ impl Client {
                 _ => return Err(error),
             }
             // Writes get at least as much time as they were paused for.
-            let jitter = self.seam.entropy.next_u64() % u64::from(pause_ms);
+            let jitter = self.env.entropy.next_u64() % u64::from(pause_ms);
             let wait = Duration::from_millis(u64::from(pause_ms) + jitter);
             if Instant::now() + 2 * wait >= deadline {
                 let message = "timed out getting a view of all partitions; check with `distkv status` that all have a quorum, or raise the timeout";
@@ -157,8 +159,8 @@ impl Client {
         rate: u64,
         timeout: Duration,
     ) -> Result<()> {
-        let send = async |what| {
-            output.send(what).await.map_err(|_| Error::internal("the backup cannot be written"))
+        let send = async |item| {
+            output.send(item).await.map_err(|_| Error::internal("the backup cannot be written"))
         };
         let header: Header = serde_json::from_slice(&cut.header).map_err(|error| {
             Error::internal("the backup's header does not parse").because(error)
@@ -170,15 +172,15 @@ impl Client {
             let partition = cut.partitions.get(nth as usize).copied().unwrap_or(nth);
             let mut next = Some(Bytes::new());
             while let Some(start) = next {
-                let begun = Instant::now();
-                let not_before = limiter.ready_at(begun);
-                if not_before > begun {
+                let started = Instant::now();
+                let not_before = limiter.ready_at(started);
+                if not_before > started {
                     tokio::time::sleep_until(not_before).await;
                 }
                 let read = Step::Read(message::ReadBlock { partition, start });
-                let reply = self.at_holder(cut, *node, read, timeout).await?;
+                let reply = self.call_holder(cut, *node, read, timeout).await?;
                 if rate > 0 {
-                    limiter.charge(begun, transfer_time(reply.bytes, rate));
+                    limiter.charge(started, transfer_time(reply.bytes, rate));
                 }
                 next = reply.next;
                 let totals =
@@ -192,21 +194,21 @@ impl Client {
 
     async fn renew(&self, cut: &BackupReply) -> Infallible {
         loop {
-            tokio::time::sleep(RENEWAL).await;
-            self.keep(cut, true).await;
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            self.retain_views(cut, true).await;
         }
     }
 
     /// Renews or releases the views. A failure shows in the next read, and unreleased views expire.
-    async fn keep(&self, cut: &BackupReply, keep: bool) {
+    async fn retain_views(&self, cut: &BackupReply, keep: bool) {
         let (mut nodes, sent) = (BTreeSet::new(), FuturesUnordered::new());
         for node in cut.holders.iter().filter(|node| nodes.insert(**node)) {
-            sent.push(self.at_holder(cut, *node, Step::Keep(keep), RENEWAL_TIMEOUT));
+            sent.push(self.call_holder(cut, *node, Step::Keep(keep), RENEWAL_TIMEOUT));
         }
         sent.count().await;
     }
 
-    fn at_holder(
+    fn call_holder(
         &self,
         cut: &BackupReply,
         node: u64,
@@ -214,18 +216,18 @@ impl Client {
         timeout: Duration,
     ) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
         let request = message::Backup { cut: cut.cut, node, step: Some(step), keeps_rules: true };
-        let sent = retry::until(timeout, self.seam.entropy.next_u64(), move |left| {
-            let peer = match &self.way {
-                Way::Here(peer) => peer.clone(),
-                Way::Routed(router) => router.towards(NodeId(node)),
+        let sent = retry::run(timeout, self.env.entropy.next_u64(), move |remaining| {
+            let peer = match &self.routing {
+                RoutingMode::Here(peer) => peer.clone(),
+                RoutingMode::Routed(router) => router.route_to(NodeId(node)),
             };
-            peer.call(request.clone().into(), left)
+            peer.call(request.clone().into(), remaining)
         });
         sent.map(|reply| reply?.try_into()).boxed()
     }
 }
 
-/// Writes what it is told. `None` if the queue is closed before the end. Blocks.
+/// The writer thread. Returns `None` if the queue is closed before `Finish`.
 fn write(
     destination: Destination,
     opened: oneshot::Sender<()>,

@@ -3,7 +3,6 @@
 //! The whole file is verified first. The keys are then put like any others, so they get new revisions and watches see them.
 //! The backup's key group rules are declared before the keys are put, because a rule needs an empty prefix.
 
-use std::io::Seek;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::restore::{Verified, cancelled, joined, verify};
-use crate::backup::{OnProgress, Progress, Reader, Record};
+use crate::backup::{OnProgress, Record};
 use crate::client::misuse::{Misuse, off_runtime};
 use crate::client::operations::Client;
 use crate::rpc::message::{RestorePrefix, operate::Action};
@@ -24,11 +23,11 @@ use crate::types::queue::check_queue_prefix;
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Error, Freshness, Kind, Result};
 
-/// The keys that are looked up together, and about their bytes. It also bounds the bytes in flight.
+/// The keys per lookup, and their approximate size limit, which also bounds the bytes in flight.
 const CHUNK_KEYS: usize = 1024;
 const CHUNK_BYTES: usize = 1024 * 1024;
 /// Writes in flight.
-const AT_ONCE: usize = 128;
+const CONCURRENCY: usize = 128;
 
 /// The options of restoring a prefix. Start from `default()`.
 #[derive(Clone, Default)]
@@ -44,7 +43,7 @@ pub struct PrefixRestoreOptions {
     pub progress: Option<OnProgress>,
 }
 
-/// What became of a backup's keys with the prefix, or would in a dry run.
+/// The key counts of a prefix restore or its dry run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct RestoredPrefix {
@@ -78,7 +77,7 @@ impl Client {
     /// Restores a prefix. The timeout applies to each request.
     ///
     /// # Errors
-    /// As [`Reader::read_all`] and [`put`](Client::put).
+    /// As [`Reader::read_all`](crate::backup::Reader::read_all) and [`put`](Client::put).
     pub async fn restore_prefix(
         &self,
         path: PathBuf,
@@ -146,7 +145,7 @@ impl Client {
         Ok(counts)
     }
 
-    /// Declares a rule of the backup. If the cluster cannot take it, the keys are still restored, with a warning.
+    /// Declares a rule of the backup. If the cluster rejects it, the keys are still restored, with a warning.
     async fn restore_rule(
         &self,
         rule: &Colocation,
@@ -241,7 +240,7 @@ impl Client {
                 written => written.map(|()| exists),
             }
         });
-        let mut writes = writes.buffer_unordered(AT_ONCE);
+        let mut writes = writes.buffer_unordered(CONCURRENCY);
         while let Some(existed) = writes.next().await {
             counts.add(existed?, overwrite);
         }
@@ -257,12 +256,9 @@ fn select(
     chunks: &mpsc::Sender<Vec<Entry>>,
     progress: Option<OnProgress>,
 ) -> Result<u64> {
-    let Verified { mut file, info, id, .. } = verified;
-    file.rewind()?;
-    let (size, send) =
-        (info.file_bytes, |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled()));
+    let send = |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled());
     let (mut chunk, mut bytes, mut skipped) = (Vec::new(), 0, 0);
-    let mut visit = |records: &[Record<'_>], read: Progress| {
+    let visit = |records: &[Record<'_>]| {
         for record in records.iter().filter(|record| record.key.starts_with(prefix)) {
             if record.key.starts_with(QUEUES) && !is_queue {
                 skipped += 1;
@@ -281,17 +277,9 @@ fn select(
                 send(std::mem::take(&mut chunk))?;
             }
         }
-        progress.iter().for_each(|report| {
-            report(Progress { done: size + read.done, total: 2 * size, ..read })
-        });
         if chunks.is_closed() { Err(cancelled()) } else { Ok(()) }
     };
-    if Reader::new(Box::new(file), size)?.read_all(&mut visit)?.1 != id {
-        return Err(Error::new(
-            Kind::Corruption,
-            "the backup was changed during the restore; keys of both versions may have been written",
-        ));
-    }
+    verified.reread(progress, visit, "keys of both versions may have been written")?;
     if !chunk.is_empty() {
         send(chunk)?;
     }

@@ -24,17 +24,41 @@ use crate::types::{Error, Freshness, Kind, PartitionId, Result};
 /// The size of a request, unless one value is larger.
 const REQUEST_BYTES: usize = 256 * 1024;
 /// Requests in flight.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Encoded records for one partition.
 type Chunk = (u16, Vec<u8>);
 
 /// A backup file that has been read completely.
 pub(super) struct Verified {
-    pub(super) file: File,
+    file: File,
     pub(super) header: Header,
-    pub(super) info: BackupInfo,
-    pub(super) id: u64,
+    info: BackupInfo,
+    id: u64,
+}
+
+impl Verified {
+    /// Reads the file again, block by block. If it has changed since, the error ends with `consequence`. Blocks.
+    pub(super) fn reread(
+        mut self,
+        progress: Option<OnProgress>,
+        mut visit: impl FnMut(&[Record<'_>]) -> Result<()>,
+        consequence: &str,
+    ) -> Result<()> {
+        self.file.rewind()?;
+        let size = self.info.file_bytes;
+        let (_, id) = Reader::new(Box::new(self.file), size)?.read_all(&mut |records, read| {
+            visit(records)?;
+            let overall = Progress { done: size + read.done, total: 2 * size, ..read };
+            progress.iter().for_each(|report| report(overall));
+            Ok(())
+        })?;
+        if id != self.id {
+            let message = format!("the backup was changed during the restore; {consequence}");
+            return Err(Error::new(Kind::Corruption, message));
+        }
+        Ok(())
+    }
 }
 
 impl Client {
@@ -50,16 +74,16 @@ impl Client {
     ) -> Result<BackupInfo> {
         if options.partitions.is_some() || options.replication_factor.is_some() {
             let message = "a running cluster keeps its partitions and replication_factor; set them when creating it";
-            return Err(Error::new(Kind::InvalidArgument, message));
+            return Err(Error::invalid_argument(message));
         }
-        // The nodes pass the steps on to the leaves.
+        // The nodes forward the steps to the leaves.
         let partitions = self.layout(timeout).await?.roots();
         // The threads stop when this future is dropped, and the queue with it.
-        let (chunks, mut queue) = mpsc::channel(AT_ONCE);
-        let (sender, asked) = (chunks.clone(), options.clone());
+        let (chunks, mut queue) = mpsc::channel(CONCURRENCY);
+        let (sender, thread_options) = (chunks.clone(), options.clone());
         let verifying = tokio::task::spawn_blocking(move || {
-            let verified = verify(&path, &sender, asked.progress.clone())?;
-            Ok((verified.header.restored_access(&asked), verified))
+            let verified = verify(&path, &sender, thread_options.progress.clone())?;
+            Ok((verified.header.restored_access(&thread_options), verified))
         });
         let (access, verified) = joined(verifying.await)?;
         let (id, info) = (verified.id, verified.info.clone());
@@ -67,16 +91,16 @@ impl Client {
         let revision =
             verified.header.restored_revision(options.revision_floor, self.time().now_ms())?;
 
-        let open = self.at_all(partitions, id, Step::Check(true), timeout).await?;
+        let open = self.step_all_partitions(partitions, id, Step::Check(true), timeout).await?;
         if open == 0 {
             let message = "this backup has already been restored into the cluster; to restore it again, create a new cluster";
-            return Err(Error::new(Kind::InvalidArgument, message));
+            return Err(Error::invalid_argument(message));
         }
         self.restore_rules(&verified.header.rules, timeout).await?;
         let restore = async {
             // Once any partition is finished, all have their keys.
             if open == partitions {
-                self.at_all(partitions, id, Step::Begin(revision), timeout).await?;
+                self.step_all_partitions(partitions, id, Step::Begin(revision), timeout).await?;
                 let reading = tokio::task::spawn_blocking(move || {
                     split(verified, partitions, &chunks, options.progress)
                 });
@@ -84,7 +108,7 @@ impl Client {
                 while let Some((partition, records)) = queue.recv().await {
                     sent.push(self.step(partition, id, Step::Records(records.into()), timeout));
                     // Starts the request, and waits only when the window is full.
-                    while let Some(Some(done)) = if sent.len() < AT_ONCE {
+                    while let Some(Some(done)) = if sent.len() < CONCURRENCY {
                         sent.next().now_or_never()
                     } else {
                         Some(sent.next().await)
@@ -96,10 +120,10 @@ impl Client {
                 joined(reading.await)?;
                 for change in &access {
                     let json = serde_json::to_vec(change).map_err(std::io::Error::from)?.into();
-                    self.ask(message::ChangeAccess { json }.into(), timeout).await?;
+                    self.request(message::ChangeAccess { json }.into(), timeout).await?;
                 }
             }
-            self.at_all(partitions, id, Step::Finish(true), timeout).await
+            self.step_all_partitions(partitions, id, Step::Finish(true), timeout).await
         };
         restore.await.map(|_| info).map_err(|error| {
             if error.kind() == Kind::InvalidArgument {
@@ -110,19 +134,25 @@ impl Client {
         })
     }
 
-    /// Runs a step at every partition. Returns how many still take the backup's keys.
-    async fn at_all(&self, partitions: u16, id: u64, step: Step, timeout: Duration) -> Result<u16> {
+    /// Runs a step at every partition. Returns how many still accept the backup's keys.
+    async fn step_all_partitions(
+        &self,
+        partitions: u16,
+        id: u64,
+        step: Step,
+        timeout: Duration,
+    ) -> Result<u16> {
         let (mut waiting, mut sent, mut open) = (0..partitions, FuturesUnordered::new(), 0);
         loop {
-            let room = AT_ONCE - sent.len();
+            let free_slots = CONCURRENCY - sent.len();
             sent.extend(
                 waiting
                     .by_ref()
-                    .take(room)
+                    .take(free_slots)
                     .map(|partition| self.step(partition, id, step.clone(), timeout)),
             );
-            let Some(answer) = sent.next().await else { return Ok(open) };
-            open += u16::from(answer?);
+            let Some(reply) = sent.next().await else { return Ok(open) };
+            open += u16::from(reply?);
         }
     }
 
@@ -134,10 +164,7 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<bool>> {
         let restore = message::Restore { partition: partition.into(), backup, step: Some(step) };
-        let execute = message::Execute {
-            operation: Some(execute::Operation::Restore(restore)),
-            ..Default::default()
-        };
+        let execute = execute::Operation::Restore(restore).into();
         let executed =
             self.execute(Some(PartitionId(partition)), execute, Freshness::default(), timeout);
         executed
@@ -168,7 +195,7 @@ pub(super) fn verify<T>(
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         let message =
             "a restore into a running cluster reads the backup twice, so it needs a regular file";
-        return Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
+        return Err(Error::invalid_argument(message).with("file", path.display()));
     }
     let (file, size) = open_file(path)?;
     let reader = Reader::new(Box::new(file.try_clone()?), size)?;
@@ -189,31 +216,19 @@ fn split(
     chunks: &mpsc::Sender<Chunk>,
     progress: Option<OnProgress>,
 ) -> Result<()> {
-    let Verified { mut file, info, id, header } = verified;
-    file.rewind()?;
-    let (size, send) =
-        (info.file_bytes, |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled()));
-    let mut visit = |records: &[Record<'_>], read: Progress| {
+    let rules = verified.header.rules.clone();
+    let send = |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled());
+    let visit = |records: &[Record<'_>]| {
         let mut pending = BTreeMap::<u16, Vec<u8>>::new();
         for record in records {
-            let partition = header.rules.token(record.key).partition(partitions).0;
+            let partition = rules.token(record.key).partition(partitions).0;
             let chunk = pending.entry(partition).or_default();
             record.encode(chunk)?;
             if chunk.len() >= REQUEST_BYTES {
                 send((partition, std::mem::take(chunk)))?;
             }
         }
-        pending.into_iter().filter(|(_, chunk)| !chunk.is_empty()).try_for_each(send)?;
-        progress.iter().for_each(|report| {
-            report(Progress { done: size + read.done, total: 2 * size, ..read })
-        });
-        Ok(())
+        pending.into_iter().filter(|(_, chunk)| !chunk.is_empty()).try_for_each(send)
     };
-    match Reader::new(Box::new(file), size)?.read_all(&mut visit)?.1 == id {
-        true => Ok(()),
-        false => Err(Error::new(
-            Kind::Corruption,
-            "the backup was changed during the restore; restore into a new cluster",
-        )),
-    }
+    verified.reread(progress, visit, "restore into a new cluster")
 }

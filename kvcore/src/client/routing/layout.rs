@@ -1,4 +1,4 @@
-//! The splits and rules that a client knows of. It learns them from routes and from answers, and never forgets one.
+//! A client's cache of splits and key group rules. It is filled from routes and replies, and only grows.
 //!
 //! A node serves any partition that has ever existed, so a missing one costs a hop but never gives a wrong result.
 
@@ -43,7 +43,7 @@ impl KnownLayout {
         self.0.layout.read().rules.version()
     }
 
-    /// Takes a node's rules if they are newer.
+    /// Adopts a node's rules if they are newer.
     pub(in crate::client) fn learn_rules(&self, rules: &[message::Colocation]) {
         if !rules.is_empty() {
             let mut layout = self.0.layout.write();
@@ -61,12 +61,12 @@ impl KnownLayout {
         self.0.has_routes.store(true, Ordering::Release);
     }
 
-    /// False while a client inside a node has only been told the number of roots.
+    /// False while a client inside a node has only the number of roots.
     pub(in crate::client) fn has_routes(&self) -> bool {
         self.0.has_routes.load(Ordering::Acquire)
     }
 
-    /// Notes partitions that a node has named.
+    /// Records partitions that a node has reported.
     pub(in crate::client) fn learn(&self, partitions: impl Iterator<Item = u32>) {
         for partition in partitions.map(convert::partition_id) {
             let unknown = |layout: &Layout| layout.roots() > 0 && !layout.knows(partition);

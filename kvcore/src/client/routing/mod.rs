@@ -1,9 +1,9 @@
 //! Finds the node for a request.
 //!
-//! - `way` chooses between the network and an in-process node, which routes by itself.
-//! - `router` knows the partitions' leaders and the nodes' addresses.
-//! - `layout` holds the splits that are known.
+//! - `mode` chooses between the network and an in-process node, which does its own routing.
+//! - `router` caches partition leaders and node addresses.
+//! - `layout` caches the known splits.
 
 pub(super) mod layout;
+pub(super) mod mode;
 pub(super) mod router;
-pub(super) mod way;

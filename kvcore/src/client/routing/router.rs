@@ -26,59 +26,57 @@ use crate::rpc::{ClusterTime, Peer, Pool, convert};
 use crate::types::config::is_dns_name;
 use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
 
-/// How long taking a new picture may take.
-const REFRESH: Duration = Duration::from_secs(1);
-/// Between two pictures that are taken.
-const PAUSE: Duration = Duration::from_millis(50);
-/// How long connecting waits for the other endpoints after the first answer, to compare their clusters.
-const COMPARE: Duration = Duration::from_secs(1);
-/// The same once a majority of the endpoints agrees.
-const COMPARE_REST: Duration = Duration::from_millis(100);
-/// How often a client asks for the members.
-const PERIOD: Duration = Duration::from_secs(30);
-/// For how long only another cluster must answer before calls fail with `WrongCluster`.
-const REPLACED: Duration = Duration::from_secs(2);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
+/// How long connecting waits for the other endpoints after the first reply, to compare their clusters.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
+/// That wait once a majority of the endpoints agrees.
+const DISCOVERY_MAJORITY_WAIT: Duration = Duration::from_millis(100);
+/// The interval of periodic membership refreshes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// Calls fail with `WrongCluster` once only another cluster has responded for this long.
+const WRONG_CLUSTER_GRACE: Duration = Duration::from_secs(2);
 
-/// The picture. Cheap to clone; all clones are the same.
+/// Routes requests to nodes. Cheap to clone; clones share the table.
 #[derive(Clone)]
 pub struct Router(Arc<Inner>);
 
 struct Inner {
     pool: Pool,
     endpoints: RwLock<Vec<String>>,
-    picture: RwLock<Picture>,
+    table: RwLock<RoutingTable>,
     layout: KnownLayout,
     /// For a shared store: the node in this process, and the peer that calls it.
     hosted: OnceLock<(Arc<HostedNode>, Peer)>,
     /// Whether that store has `local_reads`.
     local_reads: AtomicBool,
-    /// Why no node runs, if this process knows.
+    /// The cause of the current outage, if known.
     outage: RwLock<Option<Error>>,
-    foreign: RwLock<Option<Foreign>>,
+    foreign: RwLock<Option<ForeignCluster>>,
     refreshing: AtomicBool,
-    turn: AtomicUsize,
+    round_robin: AtomicUsize,
 }
 
 /// Consecutive refreshes in which only another cluster has answered.
-struct Foreign {
+struct ForeignCluster {
     first: Instant,
     last: Instant,
     refusal: Error,
 }
 
-impl Foreign {
+impl ForeignCluster {
     fn is_recent(&self) -> bool {
-        self.last.elapsed() < REPLACED + REFRESH
+        self.last.elapsed() < WRONG_CLUSTER_GRACE + REFRESH_TIMEOUT
     }
 }
 
 #[derive(Default)]
-struct Picture {
+struct RoutingTable {
     cluster: ClusterId,
     epoch: u64,
     /// By partition id.
     leaders: Vec<Option<NodeId>>,
-    holders: Vec<Vec<NodeId>>,
+    replicas: Vec<Vec<NodeId>>,
     members: BTreeMap<NodeId, String>,
 }
 
@@ -87,14 +85,14 @@ impl Router {
         Router(Arc::new(Inner {
             pool,
             endpoints: RwLock::new(endpoints),
-            picture: RwLock::default(),
+            table: RwLock::default(),
             layout: KnownLayout::default(),
             hosted: OnceLock::new(),
             local_reads: AtomicBool::default(),
             outage: RwLock::default(),
             foreign: RwLock::default(),
             refreshing: AtomicBool::new(false),
-            turn: AtomicUsize::new(0),
+            round_robin: AtomicUsize::new(0),
         }))
     }
 
@@ -104,9 +102,9 @@ impl Router {
     /// `Unavailable` if none answers in time, with the last reason; `WrongCluster` if they belong to different clusters.
     pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
         let router = Router::new(pool, endpoints);
-        let found = crate::client::retry::until(timeout, 0, |left| {
+        let found = crate::client::retry::run(timeout, 0, |remaining| {
             let router = router.clone();
-            async move { router.discover(left).await }
+            async move { router.discover(remaining).await }
         });
         found.await.map_err(|error| {
             let kind = match error.kind() {
@@ -138,7 +136,7 @@ impl Router {
         self.refresh();
     }
 
-    /// Sets what calls report in place of a refused connection, until the next [`redirect`](Router::redirect).
+    /// Sets the error that replaces a refused connection, until the next [`redirect`](Router::redirect).
     pub fn set_outage(&self, cause: Error) {
         *self.0.outage.write() = Some(cause);
     }
@@ -149,17 +147,19 @@ impl Router {
             return error;
         }
         if let Some(cause) = &*self.0.outage.read() {
-            return cause.again();
+            return cause.duplicate();
         }
         match &*self.0.foreign.read() {
             Some(seen)
-                if seen.last - seen.first >= REPLACED && seen.is_recent() && !self.is_linked() =>
+                if seen.last - seen.first >= WRONG_CLUSTER_GRACE
+                    && seen.is_recent()
+                    && !self.is_linked() =>
             {
                 Error::new(
                     Kind::WrongCluster,
                     "only another cluster answers, as after a restore; connect again to use it",
                 )
-                .because(seen.refusal.again())
+                .because(seen.refusal.duplicate())
             }
             // Another cluster may have just this address.
             _ if error.kind() == Kind::WrongCluster => error.into_kind(Kind::Unavailable),
@@ -171,9 +171,9 @@ impl Router {
         !self.0.pool.linked().borrow().is_empty()
     }
 
-    /// The cluster that was found.
+    /// The id of the connected cluster.
     pub fn cluster(&self) -> ClusterId {
-        self.0.picture.read().cluster
+        self.0.table.read().cluster
     }
 
     /// The addresses that are dialled besides those of the members.
@@ -185,7 +185,6 @@ impl Router {
         self.0.pool.address_peer(self.0.endpoints.read().first().map_or("", String::as_str))
     }
 
-    /// The partitions.
     pub(in crate::client) fn layout(&self) -> KnownLayout {
         self.0.layout.clone()
     }
@@ -195,123 +194,119 @@ impl Router {
         self.0.pool.time()
     }
 
-    /// Every member.
     pub(in crate::client) fn members(&self) -> Vec<Peer> {
-        self.0.picture.read().members.keys().map(|node| self.0.pool.node(*node)).collect()
+        self.0.table.read().members.keys().map(|node| self.0.pool.node(*node)).collect()
     }
 
-    /// A node if it has a link or can get one, and else anybody, who forwards.
-    pub(in crate::client) fn towards(&self, node: NodeId) -> Peer {
-        let known = self.0.picture.read().members.contains_key(&node);
-        self.or_anybody(known.then_some(node))
+    /// The node if it is reachable, or else any node, which forwards.
+    pub(in crate::client) fn route_to(&self, node: NodeId) -> Peer {
+        let known = self.0.table.read().members.contains_key(&node);
+        self.or_any_node(known.then_some(node))
     }
 
-    /// The peer to ask about a partition: its leader if it is known, else anybody.
+    /// The partition's leader if known, or else any node.
     pub(in crate::client) fn leader(&self, partition: PartitionId) -> Peer {
-        self.or_anybody(self.known_leader(partition))
+        self.or_any_node(self.known_leader(partition))
     }
 
-    /// The node that leads a partition, if that is known.
     pub(in crate::client) fn known_leader(&self, partition: PartitionId) -> Option<NodeId> {
-        self.0.picture.read().leaders.get(usize::from(partition.0)).copied().flatten()
+        self.0.table.read().leaders.get(usize::from(partition.0)).copied().flatten()
     }
 
-    /// The nodes that hold a partition, in turn.
-    pub(in crate::client) fn nth_holder(
+    /// Selects a replica of a partition, round-robin.
+    pub(in crate::client) fn nth_replica(
         &self,
         partition: PartitionId,
-        turn: usize,
+        round_robin: usize,
     ) -> Option<NodeId> {
-        let picture = self.0.picture.read();
-        let holders = picture.holders.get(usize::from(partition.0))?;
-        holders.get(turn.checked_rem(holders.len())?).copied()
+        let table = self.0.table.read();
+        let replicas = table.replicas.get(usize::from(partition.0))?;
+        replicas.get(round_robin.checked_rem(replicas.len())?).copied()
     }
 
-    /// Exactly that node.
+    /// The node's peer, without a fallback.
     pub(in crate::client) fn node(&self, node: NodeId) -> Peer {
         self.0.pool.node(node)
     }
 
-    fn or_anybody(&self, node: Option<NodeId>) -> Peer {
+    fn or_any_node(&self, node: Option<NodeId>) -> Peer {
         match node.map(|node| self.0.pool.node(node)) {
-            // Another node may still reach it, and passes the call on.
+            // Another node may still reach it, and forwards the call.
             Some(peer) if peer.is_down() => {
                 peer.dial();
-                self.anybody()
+                self.any_node()
             }
             Some(peer) => peer,
-            None => self.anybody(),
+            None => self.any_node(),
         }
     }
 
-    /// One of those who hold a partition: in turn, those with a live link first. Where there is none yet, one is
-    /// begun for next time.
-    pub(in crate::client) fn holder(&self, partition: PartitionId) -> Peer {
-        let holders: Vec<Peer> = {
-            let picture = self.0.picture.read();
-            let nodes = picture.holders.get(usize::from(partition.0));
+    /// Selects a replica round-robin, preferring connected ones. Dials a skipped replica for later requests.
+    pub(in crate::client) fn replica(&self, partition: PartitionId) -> Peer {
+        let replicas: Vec<Peer> = {
+            let table = self.0.table.read();
+            let nodes = table.replicas.get(usize::from(partition.0));
             nodes.into_iter().flatten().map(|node| self.0.pool.node(*node)).collect()
         };
-        let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let connected: Vec<&Peer> = holders.iter().filter(|peer| peer.connected()).collect();
-        let turn_of = holders.get(turn % holders.len().max(1));
-        if let Some(unknown) = turn_of.filter(|peer| !connected.is_empty() && !peer.connected()) {
+        let round_robin = self.0.round_robin.fetch_add(1, Ordering::Relaxed);
+        let connected: Vec<&Peer> = replicas.iter().filter(|peer| peer.connected()).collect();
+        let candidate = replicas.get(round_robin % replicas.len().max(1));
+        if let Some(unknown) = candidate.filter(|peer| !connected.is_empty() && !peer.connected()) {
             unknown.dial();
         }
-        let chosen = match connected.get(turn % connected.len().max(1)) {
+        let chosen = match connected.get(round_robin % connected.len().max(1)) {
             Some(peer) => Some(*peer),
-            None => turn_of,
+            None => candidate,
         };
-        chosen.cloned().unwrap_or_else(|| self.anybody())
+        chosen.cloned().unwrap_or_else(|| self.any_node())
     }
 
-    /// Anybody: members in turn, those with a live link first.
-    pub(in crate::client) fn anybody(&self) -> Peer {
-        let turn = self.0.turn.fetch_add(1, Ordering::Relaxed);
-        let picture = self.0.picture.read();
-        let peers = picture.members.keys().map(|node| self.0.pool.node(*node));
+    /// Selects a member round-robin, preferring connected ones.
+    pub(in crate::client) fn any_node(&self) -> Peer {
+        let round_robin = self.0.round_robin.fetch_add(1, Ordering::Relaxed);
+        let table = self.0.table.read();
+        let peers = table.members.keys().map(|node| self.0.pool.node(*node));
         let connected: Vec<Peer> = peers.filter(Peer::connected).collect();
-        if let Some(peer) = connected.get(turn % connected.len().max(1)) {
+        if let Some(peer) = connected.get(round_robin % connected.len().max(1)) {
             return peer.clone();
         }
-        let nodes: Vec<NodeId> = picture.members.keys().copied().collect();
+        let nodes: Vec<NodeId> = table.members.keys().copied().collect();
         let endpoints = self.0.endpoints.read();
-        let places = nodes.len() + endpoints.len();
-        let place = turn % places.max(1);
-        match (nodes.get(place), endpoints.get(place.saturating_sub(nodes.len()))) {
+        let candidates = nodes.len() + endpoints.len();
+        let index = round_robin % candidates.max(1);
+        match (nodes.get(index), endpoints.get(index.saturating_sub(nodes.len()))) {
             (Some(node), _) => self.0.pool.node(*node),
             (None, Some(endpoint)) => self.0.pool.address_peer(endpoint),
             (None, None) => self.0.pool.address_peer(""),
         }
     }
 
-    /// Takes note that asking about a partition failed.
-    pub(in crate::client) fn failed(&self, partition: Option<PartitionId>) {
+    /// Invalidates the partition's cached leader, and refreshes the table.
+    pub(in crate::client) fn on_failure(&self, partition: Option<PartitionId>) {
         if let Some(partition) = partition {
-            let mut picture = self.0.picture.write();
-            if let Some(leader) = picture.leaders.get_mut(usize::from(partition.0)) {
+            let mut table = self.0.table.write();
+            if let Some(leader) = table.leaders.get_mut(usize::from(partition.0)) {
                 *leader = None;
             }
         }
         self.refresh();
     }
 
-    /// Takes note of what an answer tells besides: the epoch it came with, and who leads the partition if that is
-    /// not who was asked. An election changes no epoch.
-    pub(in crate::client) fn heard(
+    /// Applies a reply's epoch and, if the request was forwarded, its leader hint. Elections do not change the epoch.
+    pub(in crate::client) fn on_reply(
         &self,
         partition: Option<PartitionId>,
         executed: &message::Executed,
     ) {
-        let (newer, leads) = {
-            let picture = self.0.picture.read();
+        let (newer, hint) = {
+            let table = self.0.table.read();
             let leader = convert::node_id(executed.leader);
-            let known = leader.filter(|leader| picture.members.contains_key(leader));
-            (executed.epoch > picture.epoch || leader != known, partition.zip(known))
+            let known = leader.filter(|leader| table.members.contains_key(leader));
+            (executed.epoch > table.epoch || leader != known, partition.zip(known))
         };
-        if let Some((partition, leader)) = leads {
-            let mut picture = self.0.picture.write();
-            if let Some(known) = picture.leaders.get_mut(usize::from(partition.0)) {
+        if let Some((partition, leader)) = hint {
+            let mut table = self.0.table.write();
+            if let Some(known) = table.leaders.get_mut(usize::from(partition.0)) {
                 *known = Some(leader);
             }
         }
@@ -320,24 +315,24 @@ impl Router {
         }
     }
 
-    /// Takes a new picture in the background, unless that is under way.
+    /// Refreshes the table in the background, unless a refresh is running.
     fn refresh(&self) {
         if self.0.refreshing.swap(true, Ordering::AcqRel) {
             return;
         }
         let router = self.clone();
         tokio::spawn(async move {
-            if let Err(error) = router.look(REFRESH).await {
+            if let Err(error) = router.fetch_routes(REFRESH_TIMEOUT).await {
                 tracing::debug!(%error, "cannot refresh the routing table");
             }
-            // With many callers waiting for a partition that nobody leads, this is asked for all the time.
-            tokio::time::sleep(PAUSE).await;
+            // Rate limit: callers that wait for a leaderless partition trigger refreshes constantly.
+            tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
             router.0.refreshing.store(false, Ordering::Release);
         });
     }
 
-    /// Drops the link to a node that does not serve, so that a name leads to another of its addresses next time.
-    fn ask_routes(
+    /// Disconnects from a node that is not serving, so that a DNS name can lead to another address next time.
+    fn request_routes(
         &self,
         peer: Peer,
         timeout: Duration,
@@ -352,21 +347,17 @@ impl Router {
         })
     }
 
-    /// Asks everybody for routes at once, and takes the first answer.
-    async fn look(&self, timeout: Duration) -> Result<()> {
-        let (mut peers, asked) = (self.members(), Instant::now());
+    /// Requests routes from all members and endpoints concurrently, and applies the first valid reply.
+    async fn fetch_routes(&self, timeout: Duration) -> Result<()> {
+        let (mut peers, sent_at) = (self.members(), Instant::now());
         peers.extend(
             self.0.endpoints.read().iter().map(|endpoint| self.0.pool.address_peer(endpoint)),
         );
-        let mut answers: FuturesUnordered<_> =
-            peers.into_iter().map(|peer| self.ask_routes(peer, timeout)).collect();
+        let mut responses: FuturesUnordered<_> =
+            peers.into_iter().map(|peer| self.request_routes(peer, timeout)).collect();
         let mut last = Error::new(Kind::Unavailable, "no node address is known");
-        while let Some(answer) = answers.next().await {
-            let taken = answer.and_then(|reply| match reply {
-                reply::Body::Routes(routes) => self.take(routes, asked),
-                _ => Err(Error::internal("unexpected reply type for a routing request")),
-            });
-            match taken {
+        while let Some(response) = responses.next().await {
+            match response.and_then(|reply| self.apply_routes(reply.try_into()?, sent_at)) {
                 Ok(()) => return Ok(()),
                 Err(_) if last.kind() == Kind::WrongCluster => {}
                 Err(error) => last = error,
@@ -375,22 +366,23 @@ impl Router {
         let replaced = last.kind() == Kind::WrongCluster && !self.is_linked();
         let mut foreign = self.0.foreign.write();
         let now = Instant::now();
-        let first = foreign.take().filter(Foreign::is_recent).map_or(now, |seen| seen.first);
-        *foreign = replaced.then(|| Foreign { first, last: now, refusal: last.again() });
+        let first = foreign.take().filter(ForeignCluster::is_recent).map_or(now, |seen| seen.first);
+        *foreign = replaced.then(|| ForeignCluster { first, last: now, refusal: last.duplicate() });
         Err(last)
     }
 
-    /// Takes the first routes from the endpoints, and checks that all that answer belong to one cluster.
+    /// Fetches the initial routes, and checks that all responding endpoints belong to one cluster.
     async fn discover(&self, timeout: Duration) -> Result<()> {
-        let (endpoints, asked) = (self.0.endpoints.read().clone(), Instant::now());
-        let ask = |endpoint: &String| self.ask_routes(self.0.pool.address_peer(endpoint), timeout);
-        let mut answers: FuturesUnordered<_> = endpoints.iter().map(ask).collect();
+        let (endpoints, sent_at) = (self.0.endpoints.read().clone(), Instant::now());
+        let request =
+            |endpoint: &String| self.request_routes(self.0.pool.address_peer(endpoint), timeout);
+        let mut responses: FuturesUnordered<_> = endpoints.iter().map(request).collect();
         let mut found = Err(Error::new(Kind::Unavailable, "no node address is known"));
         // Until one endpoint has answered, the calls' own timeouts end the wait.
-        let (mut deadline, mut agreeing) = (Instant::now() + timeout + COMPARE, 0);
-        while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await {
-            agreeing += usize::from(answer.is_ok());
-            match answer.and_then(|reply| self.take(reply.try_into()?, asked)) {
+        let (mut deadline, mut agreeing) = (Instant::now() + timeout + DISCOVERY_WAIT, 0);
+        while let Ok(Some(response)) = tokio::time::timeout_at(deadline, responses.next()).await {
+            agreeing += usize::from(response.is_ok());
+            match response.and_then(|reply| self.apply_routes(reply.try_into()?, sent_at)) {
                 Err(error) if error.kind() == Kind::WrongCluster => {
                     return Err(Error::new(
                         Kind::WrongCluster,
@@ -399,19 +391,23 @@ impl Router {
                     .with("endpoints", endpoints.join(","))
                     .because(error));
                 }
-                // A denial says more than an endpoint that is down.
+                // A denial is more informative than an endpoint that is down.
                 Err(_) if found.as_ref().is_err_and(|error| error.kind().is_denial()) => {}
-                taken => found = found.or(taken),
+                applied => found = found.or(applied),
             }
             if found.is_ok() {
-                let wait = if agreeing * 2 > endpoints.len() { COMPARE_REST } else { COMPARE };
+                let wait = if agreeing * 2 > endpoints.len() {
+                    DISCOVERY_MAJORITY_WAIT
+                } else {
+                    DISCOVERY_WAIT
+                };
                 deadline = deadline.min(Instant::now() + wait.min(timeout / 2));
             }
         }
         found
     }
 
-    fn take(&self, routes: message::Routes, asked: Instant) -> Result<()> {
+    fn apply_routes(&self, routes: message::Routes, sent_at: Instant) -> Result<()> {
         let cluster = convert::cluster_id(&routes.cluster)?.ok_or_else(|| {
             Error::new(Kind::Unavailable, "the node has not joined a cluster yet")
         })?;
@@ -420,42 +416,42 @@ impl Router {
             return Err(Error::internal("the routing table has an invalid partition count")
                 .with("partitions", routes.partitions));
         }
-        let mut picture = self.0.picture.write();
-        if picture.cluster != ClusterId::default() && picture.cluster != cluster {
+        let mut table = self.0.table.write();
+        if table.cluster != ClusterId::default() && table.cluster != cluster {
             return Err(Error::new(Kind::WrongCluster, "the node belongs to another cluster")
                 .with("cluster", cluster)
-                .with("expected", picture.cluster));
+                .with("expected", table.cluster));
         }
         *self.0.foreign.write() = None;
-        if routes.epoch < picture.epoch {
+        if routes.epoch < table.epoch {
             return Err(Error::new(
                 Kind::Unavailable,
                 "the node's routing table is older than the client's",
             )
             .with("epoch", routes.epoch)
-            .with("known", picture.epoch));
+            .with("known", table.epoch));
         }
         for member in &routes.members {
             self.0.pool.set_address(NodeId(member.node), &member.address);
         }
         self.0.layout.learn_routes(&routes);
-        self.time().learn_from_routes(&routes, asked.elapsed());
+        self.time().learn_from_routes(&routes, sent_at.elapsed());
         let nodes = |nodes: Vec<u64>| Vec::from_iter(nodes.into_iter().map(NodeId));
         let mut leaders = Vec::from_iter(routes.leaders.into_iter().map(convert::node_id));
-        let mut holders = Vec::from_iter(routes.holders.into_iter().map(|it| nodes(it.nodes)));
+        let mut replicas = Vec::from_iter(routes.holders.into_iter().map(|it| nodes(it.nodes)));
         for leaf in routes.leaves {
             let at = usize::from(convert::partition_id(leaf.partition).0);
             leaders.resize(leaders.len().max(at + 1), None);
-            holders.resize(holders.len().max(at + 1), Vec::new());
-            if let (Some(leader), Some(holders)) = (leaders.get_mut(at), holders.get_mut(at)) {
-                (*leader, *holders) = (convert::node_id(leaf.leader), nodes(leaf.holders));
+            replicas.resize(replicas.len().max(at + 1), Vec::new());
+            if let (Some(leader), Some(replicas)) = (leaders.get_mut(at), replicas.get_mut(at)) {
+                (*leader, *replicas) = (convert::node_id(leaf.leader), nodes(leaf.holders));
             }
         }
-        *picture = Picture {
+        *table = RoutingTable {
             cluster,
             epoch: routes.epoch,
             leaders,
-            holders,
+            replicas,
             members: routes
                 .members
                 .into_iter()
@@ -472,13 +468,13 @@ async fn follow_members(router: Weak<Inner>, mut linked: watch::Receiver<BTreeSe
     loop {
         let lost =
             linked.wait_for(|now| !std::mem::replace(&mut before, now.clone()).is_subset(now));
-        drop(tokio::time::timeout(PERIOD, lost).await);
+        drop(tokio::time::timeout(REFRESH_INTERVAL, lost).await);
         let Some(router) = router.upgrade().map(Router) else { return };
         // A refresh dials every member, so an open link is tried first.
         if router.is_linked() {
-            let asked = Instant::now();
-            let answer = router.anybody().call(message::Route {}.into(), REFRESH).await;
-            if answer.and_then(|reply| router.take(reply.try_into()?, asked)).is_ok() {
+            let sent_at = Instant::now();
+            let response = router.any_node().call(message::Route {}.into(), REFRESH_TIMEOUT).await;
+            if response.and_then(|reply| router.apply_routes(reply.try_into()?, sent_at)).is_ok() {
                 continue;
             }
         }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::rpc::Identity;
 use crate::types::Limits;
-use crate::types::clock::still;
+use crate::types::clock::frozen;
 
 fn routes(epoch: u64, leaders: [u64; 2]) -> message::Routes {
     let member = |node| message::Member {
@@ -10,61 +10,50 @@ fn routes(epoch: u64, leaders: [u64; 2]) -> message::Routes {
         ..message::Member::default()
     };
     message::Routes {
-        rules: Default::default(),
         cluster: convert::cluster_bytes(Some(ClusterId(1))),
         epoch,
         partitions: 2,
         leaders: leaders.to_vec(),
-        holders: Vec::new(),
-        leaves: Vec::new(),
         members: vec![member(1), member(2)],
         ..Default::default()
     }
 }
 
 fn router() -> Router {
-    let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
-    Router(Arc::new(Inner {
-        pool,
-        endpoints: RwLock::default(),
-        picture: RwLock::default(),
-        layout: KnownLayout::default(),
-        hosted: OnceLock::new(),
-        local_reads: AtomicBool::default(),
-        outage: RwLock::default(),
-        foreign: RwLock::default(),
-        refreshing: AtomicBool::new(true),
-        turn: AtomicUsize::new(0),
-    }))
+    let pool = Pool::new(Identity::default(), None, &Limits::default(), frozen::environment());
+    let router = Router::new(pool, Vec::new());
+    // Suppresses background refreshes.
+    router.0.refreshing.store(true, Ordering::Release);
+    router
 }
 
 fn leaders(router: &Router) -> Vec<Option<NodeId>> {
-    router.0.picture.read().leaders.clone()
+    router.0.table.read().leaders.clone()
 }
 
 #[tokio::test]
-async fn a_leader_that_an_answer_tells_of_is_asked_next() {
+async fn a_leader_hint_updates_the_routing_table() {
     let router = router();
-    router.take(routes(5, [1, 1]), Instant::now()).unwrap();
-    let told = |leader| message::Executed { epoch: 5, leader, ..Default::default() };
-    router.heard(Some(PartitionId(1)), &told(0));
-    assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))], "nothing was said");
-    router.heard(Some(PartitionId(1)), &told(2));
+    router.apply_routes(routes(5, [1, 1]), Instant::now()).unwrap();
+    let hint = |leader| message::Executed { epoch: 5, leader, ..Default::default() };
+    router.on_reply(Some(PartitionId(1)), &hint(0));
+    assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))], "no hint");
+    router.on_reply(Some(PartitionId(1)), &hint(2));
     assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(2))]);
-    // Where it is, is not known here.
-    router.heard(Some(PartitionId(0)), &told(7));
+    // A hint for a node with an unknown address is ignored.
+    router.on_reply(Some(PartitionId(0)), &hint(7));
     assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(2))]);
 }
 
 #[tokio::test]
-async fn a_picture_does_not_go_back() {
+async fn routes_with_an_older_epoch_are_rejected() {
     let router = router();
-    router.take(routes(5, [1, 1]), Instant::now()).unwrap();
+    router.apply_routes(routes(5, [1, 1]), Instant::now()).unwrap();
     assert_eq!(
-        router.take(routes(4, [2, 2]), Instant::now()).unwrap_err().kind(),
+        router.apply_routes(routes(4, [2, 2]), Instant::now()).unwrap_err().kind(),
         Kind::Unavailable
     );
     assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))]);
-    router.take(routes(5, [2, 1]), Instant::now()).unwrap();
+    router.apply_routes(routes(5, [2, 1]), Instant::now()).unwrap();
     assert_eq!(leaders(&router), [Some(NodeId(2)), Some(NodeId(1))]);
 }

@@ -1,4 +1,4 @@
-//! What one attempt of a transaction has read and wants to write.
+//! The read set and write set of one transaction attempt.
 //!
 //! The first read of a key or range fixes what the attempt sees there. The commit checks exactly that.
 
@@ -24,7 +24,7 @@ pub(super) struct Buffer {
     pub(super) ranges: Vec<Range>,
     /// `None` deletes.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// Those of the writes that have one.
+    /// Only for writes that have an expiry.
     expiries: BTreeMap<Bytes, Expiry>,
     /// Bytes of the keys and values in `reads`, and the weight of `writes`.
     pub(super) read_bytes: usize,

@@ -5,27 +5,27 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::client::operations::{Attempt, Client, unexpected};
-use crate::client::queues::end::claim_lost;
-use crate::client::retry::{LONGEST, WhenBlocked};
+use crate::client::queues::claim_token::claim_lost;
+use crate::client::retry::{MAX_TIMEOUT, WhenBlocked, deadline_after};
 use crate::types::expiry::Fence;
 use crate::types::queue::JobId;
 use crate::types::transaction::{Check, Part, Priority};
-use crate::types::{Bug, Error, Freshness, Kind, Mutation, Outcome, Result, planted};
+use crate::types::{Bug, Error, Freshness, Kind, Mutation, Outcome, Result, injected};
 
 /// Bytes of a key that an error shows.
-const SHOWN: usize = 64;
+const SHOWN_KEY_BYTES: usize = 64;
 
-/// An operation's place among contending ones.
+/// An operation's priority under contention.
 #[derive(Clone, Copy)]
-pub(in crate::client) struct Turn {
+pub(in crate::client) struct Ticket {
     pub(in crate::client) priority: Priority,
     /// From this time on it no longer waits for reservations, so that they cannot block it until its timeout.
     pub(super) exempt_at: Instant,
 }
 
-impl Turn {
+impl Ticket {
     /// Updates the priority of a commit before each attempt.
-    pub(in crate::client) fn renew(self, commit: &mut Mutation) {
+    pub(in crate::client) fn update_priority(self, commit: &mut Mutation) {
         if let (Mutation::Commit { priority, .. }, true) =
             (commit, Instant::now() >= self.exempt_at)
         {
@@ -35,12 +35,12 @@ impl Turn {
 }
 
 impl Client {
-    /// The turn of an operation that begins now.
-    pub(in crate::client) fn turn(&self, timeout: Duration) -> Turn {
-        let (began_ms, nonce) = (self.time().now_ms(), self.seam.entropy.next_u64());
-        Turn {
+    /// The ticket of an operation that begins now.
+    pub(in crate::client) fn ticket(&self, timeout: Duration) -> Ticket {
+        let (began_ms, nonce) = (self.time().now_ms(), self.env.entropy.next_u64());
+        Ticket {
             priority: Priority { began_ms, nonce },
-            exempt_at: Instant::now() + timeout.min(LONGEST) / 2,
+            exempt_at: Instant::now() + timeout.min(MAX_TIMEOUT) / 2,
         }
     }
 
@@ -61,20 +61,20 @@ impl Client {
         if let Some((index, _)) = part.checks.iter().find(|(_, check)| empty(check)) {
             let message =
                 "a range check's end is not after its start; omit the end for an unbounded range";
-            return Err(Error::new(Kind::InvalidArgument, message).with("check", index));
+            return Err(Error::invalid_argument(message).with("check", index));
         }
-        let committed = self.commit_in_turn(attempt, part, self.turn(timeout), timeout).await;
+        let committed = self.commit_with_ticket(attempt, part, self.ticket(timeout), timeout).await;
         committed.map_err(|error| match error.failed_check() {
             Some(index) => error.with("check", index),
             None => error,
         })
     }
 
-    pub(super) async fn commit_in_turn(
+    pub(super) async fn commit_with_ticket(
         &self,
         attempt: Option<Attempt>,
         part: Part,
-        turn: Turn,
+        ticket: Ticket,
         timeout: Duration,
     ) -> Result<Vec<Outcome>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
@@ -82,32 +82,32 @@ impl Client {
         if part.accesses().next().is_none() {
             return Ok(Vec::new());
         }
-        let _room = self.in_flight.take(part.weight())?;
-        let deadline = Instant::now() + timeout.min(LONGEST);
+        let _permit = self.in_flight.take(part.weight())?;
+        let deadline = deadline_after(timeout);
         let home = Some(part.home(&self.layout(timeout).await.map_err(nothing_applied)?));
         let (checks, read_only) = (part.checks.clone(), part.writes.is_empty());
-        let commit = Mutation::Commit { part, votes: None, priority: Some(turn.priority) };
-        let renew = |commit: &mut Mutation| turn.renew(commit);
-        let (left, retry) =
+        let commit = Mutation::Commit { part, votes: None, priority: Some(ticket.priority) };
+        let update = |commit: &mut Mutation| ticket.update_priority(commit);
+        let (remaining, retry) =
             (deadline.saturating_duration_since(Instant::now()), WhenBlocked::Retry);
         let outcome = match attempt {
             Some(attempt) => {
                 let mut command = attempt.command(commit);
                 let request = || {
-                    renew(&mut command.mutation);
+                    update(&mut command.mutation);
                     command.clone().into()
                 };
-                self.attempt(home, request, Freshness::default(), retry, left)
+                self.execute_with(home, request, Freshness::default(), retry, remaining)
                     .await
                     .and_then(Outcome::try_from)
             }
-            None => self.settle_renewed(home, commit, retry, left, renew).await,
+            None => self.submit_with(home, commit, retry, remaining, update).await,
         };
         match outcome {
             Ok(Outcome::Batch { outcomes }) => Ok(outcomes),
             Ok(_) => Err(unexpected()),
             Err(error) => Err(match error.failed_check().and_then(|index| checks.get(index)) {
-                Some((_, check)) => naming(error, check),
+                Some((_, check)) => with_check_context(error, check),
                 None if read_only => nothing_applied(error),
                 None => error,
             }),
@@ -115,7 +115,7 @@ impl Client {
     }
 }
 
-/// The error of a call that cannot have written. `Timeout` would say that it may have.
+/// The error of a call that cannot have written. `Timeout` would imply that it may have.
 pub(in crate::client) fn nothing_applied(error: Error) -> Error {
     match error.kind() {
         Kind::Timeout => error.into_kind(Kind::Unavailable),
@@ -124,11 +124,12 @@ pub(in crate::client) fn nothing_applied(error: Error) -> Error {
 }
 
 /// Adds a check's key or range to a conflict, escaped.
-pub(super) fn naming(error: Error, check: &Check) -> Error {
-    let shown = |key: &[u8]| match key.get(..SHOWN).filter(|_| key.len() > SHOWN) {
-        Some(start) => format!("{}...", start.escape_ascii()),
-        None => key.escape_ascii().to_string(),
-    };
+pub(super) fn with_check_context(error: Error, check: &Check) -> Error {
+    let shown =
+        |key: &[u8]| match key.get(..SHOWN_KEY_BYTES).filter(|_| key.len() > SHOWN_KEY_BYTES) {
+            Some(start) => format!("{}...", start.escape_ascii()),
+            None => key.escape_ascii().to_string(),
+        };
     match check {
         Check::Revision { key, revision } => {
             error.with("key", shown(key)).with("expected", revision)
@@ -147,11 +148,11 @@ pub(in crate::client) async fn fenced<T, F: Future<Output = Result<T>>>(
     commit: impl FnOnce(Part) -> F,
 ) -> Result<T> {
     if fences.iter().any(|fence| fence.token == 0) {
-        // As a check, it would hold exactly while nobody has the lock.
-        return Err(Error::new(Kind::InvalidArgument, "a fencing token is at least 1"));
+        // As a check, it would hold exactly while the lock is free.
+        return Err(Error::invalid_argument("a fencing token is at least 1"));
     }
     let own = part.checks.len();
-    let checked = fences.iter().filter(|_| !planted(Bug::UncheckedFence));
+    let checked = fences.iter().filter(|_| !injected(Bug::UncheckedFence));
     part.checks
         .extend((own as u32..).zip(checked.map(|it| Check::revision(it.key.clone(), it.token))));
     commit(part).await.map_err(|error| {

@@ -22,15 +22,16 @@ impl Transaction {
                 options.for_increment()?
             };
             self.get_many(std::slice::from_ref(&key)).await?;
-            // In one step, because other increments of this attempt may run at the same time.
+            // Under one lock, because other increments of this attempt may run at the same time.
             self.with(|buffer| {
-                let refused = |why: Outcome| why.into_result().err().unwrap_or_else(unexpected);
+                let refused =
+                    |outcome: Outcome| outcome.into_result().err().unwrap_or_else(unexpected);
                 let current = buffer.lookup(&key).flatten().map_or(Some(0), |it| integer(&it));
                 let current = current.ok_or_else(|| refused(Outcome::NotAnInteger))?;
                 let sum = current.checked_add(by).ok_or_else(|| refused(Outcome::Overflow))?;
                 buffer.write(key, Some(sum.to_string().into()), expiry).map(|()| sum)
             })
         };
-        sum.await.inspect_err(|error| self.fail(error.again()))
+        sum.await.inspect_err(|error| self.fail(error.duplicate()))
     }
 }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::commit::nothing_applied;
 use super::{Transaction, ended};
-use crate::client::queues::claim::Job;
+use crate::client::queues::job::Job;
 use crate::types::queue::{JobId, queue_prefix};
 use crate::types::transaction::Part;
 use crate::types::{Change, Error, Result};
 
-/// What an attempt does with queues, besides its writes.
+/// An attempt's queue operations, besides its writes.
 #[derive(Default)]
 pub(super) struct Jobs {
     /// The prefix of any queue that it adds to.
@@ -25,7 +25,7 @@ impl Transaction {
     /// # Errors
     /// As [`write`](Transaction::write).
     pub fn enqueue(&self, name: &[u8], value: Bytes, delay: Duration) -> Result<JobId> {
-        let fail = |error: &Error| self.fail(error.again());
+        let fail = |error: &Error| self.fail(error.duplicate());
         let queue = queue_prefix(name).inspect_err(fail)?;
         let (id, part) = self.client.new_job(&queue, value, delay, None).inspect_err(fail)?;
         self.state.lock().as_mut().ok_or_else(ended)?.jobs.queue = Some(queue);
@@ -53,7 +53,7 @@ impl Transaction {
     pub(super) async fn commit_with_jobs(&self, part: Part, jobs: &Jobs) -> Result<()> {
         if let Some(queue) = &jobs.queue {
             self.client
-                .declare_queues(queue.clone(), self.left()?)
+                .declare_queues(queue.clone(), self.remaining()?)
                 .await
                 .map_err(nothing_applied)?;
         }

@@ -33,7 +33,7 @@ impl Transaction {
         let buffer = {
             let mut state = self.state.lock();
             let state = state.as_mut().ok_or_else(ended)?;
-            self.left()?;
+            self.remaining()?;
             let calls = &mut state.calls;
             if calls.conflict.is_some() {
                 return Err(outdated());
@@ -57,7 +57,7 @@ impl Transaction {
 
     /// Fails if the function keeps writing after the deadline.
     pub(super) fn before_write(&self, calls: &mut Calls) -> Result<()> {
-        let Err(timed_out) = self.left() else { return Ok(()) };
+        let Err(timed_out) = self.remaining() else { return Ok(()) };
         calls.late_writes += 1;
         if calls.late_writes < MANY_CALLS { Ok(()) } else { Err(timed_out) }
     }

@@ -2,7 +2,7 @@
 //!
 //! - `buffer` collects the reads and writes of one attempt.
 //! - `commit` sends them as one request.
-//! - `validate` checks the reads of an attempt that writes nothing.
+//! - `validate` checks the reads of an attempt that writes nothing, using `deletion_counts`.
 //! - `reserve` waits for its turn after a conflict.
 //! - `jobs` enqueues and acknowledges.
 //! - `loops` ends a function that loops on inconsistent reads.
@@ -12,11 +12,12 @@
 
 mod buffer;
 pub(super) mod commit;
+pub(super) mod deletion_counts;
 mod increment;
 mod jobs;
 mod loops;
 mod reserve;
-pub(super) mod validate;
+mod validate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,22 +29,21 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
-use self::commit::fenced;
-use self::commit::{Turn, nothing_applied};
+use self::commit::{Ticket, fenced, nothing_applied};
 use super::kv::multi_key::Grouping;
-use super::kv::scan::{Query, Scan, just_behind};
+use super::kv::scan::{Query, Scan, key_after};
 use super::operations::Client;
-use super::retry::LONGEST;
-use crate::types::expiry::{Expiry, Fence};
+use super::retry::deadline_after;
+use crate::types::expiry::{Expiry, Fence, check_expiry};
 use crate::types::transaction::Part;
 use crate::types::{Error, Freshness, Kind, Result, limits};
 
 /// A reservation lasts this long, to cover the wait at other partitions, plus three times as long as the last attempt took.
-const LEAST_HOLD: Duration = Duration::from_millis(600);
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 64;
+const MIN_RESERVATION: Duration = Duration::from_millis(600);
+/// Partitions queried concurrently.
+const CONCURRENCY: usize = 64;
 /// A request of a retry with less time than this would probably end with an unknown outcome.
-const LEAST_FOR_RETRY: Duration = Duration::from_millis(50);
+const MIN_RETRY_TIME: Duration = Duration::from_millis(50);
 
 /// One attempt of a transaction. Cheap to clone; clones share the attempt.
 #[derive(Clone)]
@@ -51,9 +51,9 @@ pub struct Transaction {
     client: Client,
     timeout: Duration,
     deadline: Instant,
-    turn: Turn,
+    ticket: Ticket,
     /// When this attempt began.
-    begun: Instant,
+    started: Instant,
     /// The conflicts of earlier attempts, and the last of them.
     conflicts: u32,
     last_conflict: Option<Arc<Error>>,
@@ -92,9 +92,9 @@ impl Client {
         Transaction {
             client: self.clone(),
             timeout,
-            deadline: Instant::now() + timeout.min(LONGEST),
-            turn: self.turn(timeout),
-            begun: Instant::now(),
+            deadline: deadline_after(timeout),
+            ticket: self.ticket(timeout),
+            started: Instant::now(),
             conflicts: 0,
             last_conflict: None,
             retries: true,
@@ -109,10 +109,10 @@ impl Transaction {
     }
 
     /// The time until the deadline, if there is any.
-    fn left(&self) -> Result<Duration> {
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        let least = if self.conflicts == 0 { Duration::ZERO } else { LEAST_FOR_RETRY };
-        if left <= least { Err(self.timed_out()) } else { Ok(left) }
+    fn remaining(&self) -> Result<Duration> {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        let minimum = if self.conflicts == 0 { Duration::ZERO } else { MIN_RETRY_TIME };
+        if remaining <= minimum { Err(self.timed_out()) } else { Ok(remaining) }
     }
 
     fn timed_out(&self) -> Error {
@@ -153,10 +153,10 @@ impl Transaction {
         let (client, linearizable) = (&self.client, Freshness::default());
         let found = match keys {
             [] => return Ok(Vec::new()),
-            [key] => vec![client.get(key.clone(), linearizable, self.left()?).await],
+            [key] => vec![client.get(key.clone(), linearizable, self.remaining()?).await],
             _ => {
                 let found = client
-                    .get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, self.left()?)
+                    .get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, self.remaining()?)
                     .await;
                 found.map_err(nothing_applied)?
             }
@@ -182,7 +182,7 @@ impl Transaction {
                 None => std::mem::replace(&mut rest, (Bytes::new(), Some(Bytes::new()))),
                 Some(last) if query.reverse => (last.clone(), rest.1.replace(last)),
                 Some(last) => {
-                    (std::mem::replace(&mut rest.0, just_behind(&last)), Some(rest.0.clone()))
+                    (std::mem::replace(&mut rest.0, key_after(&last)), Some(rest.0.clone()))
                 }
             };
             let mut visible = self.with(|buffer| {
@@ -209,7 +209,7 @@ impl Transaction {
         wanted: usize,
     ) -> Result<Vec<(Bytes, Read)>> {
         let (start, end) = range.clone();
-        let (limit, timeout) = (Some(wanted.min(limits::READ_KEYS + 1) as u64), self.left()?);
+        let (limit, timeout) = (Some(wanted.min(limits::READ_KEYS + 1) as u64), self.remaining()?);
         let query = Query { start, end, reverse, limit, timeout, ..Query::default() };
         let (mut scan, mut pairs, mut bytes) =
             (Scan::new(self.client.clone(), query), Vec::new(), 0);
@@ -258,10 +258,10 @@ impl Transaction {
         (limits.check_key(&key))
             .and_then(|()| self.before_write(&mut state.calls))
             .and_then(|()| limits.check_value(value.as_deref().unwrap_or_default()))
-            .and_then(|()| limits::check_expiry(expiry, value.is_some()))
+            .and_then(|()| check_expiry(expiry, value.is_some()))
             .and_then(|()| state.buffer.write(key, value, expiry))
             .inspect_err(|error| {
-                state.refused.get_or_insert_with(|| error.again());
+                state.refused.get_or_insert_with(|| error.duplicate());
             })
     }
 
@@ -287,7 +287,7 @@ impl Transaction {
         async move {
             let State { buffer, calls, fences, jobs, mut reserved, refused } =
                 state.ok_or_else(ended)?;
-            let (part, took) = (buffer.part(), this.begun.elapsed());
+            let (part, took) = (buffer.part(), this.started.elapsed());
             let finished = match (calls.conflict, refused) {
                 (Some(conflict), _) => Err(conflict),
                 (_, Some(refused)) if commit => {
@@ -313,8 +313,8 @@ impl Transaction {
                 Err(conflict) if conflict.failed_check().is_some() => {
                     this.conflicts += 1;
                     this.last_conflict = Some(Arc::new(conflict));
-                    if this.wait_for_retry(&mut reserved, &part, LEAST_HOLD + 3 * took).await {
-                        this.begun = Instant::now();
+                    if this.wait_for_retry(&mut reserved, &part, MIN_RESERVATION + 3 * took).await {
+                        this.started = Instant::now();
                         this.state =
                             Arc::new(Mutex::new(Some(State { reserved, ..State::default() })));
                         return Ok(Some(this));
@@ -334,6 +334,6 @@ impl Transaction {
     }
 
     async fn commit(&self, part: Part) -> Result<()> {
-        self.client.commit_in_turn(None, part, self.turn, self.left()?).await.map(drop)
+        self.client.commit_with_ticket(None, part, self.ticket, self.remaining()?).await.map(drop)
     }
 }

@@ -7,10 +7,10 @@ use futures::{FutureExt, StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{AT_ONCE, Transaction};
+use super::{CONCURRENCY, Transaction};
 use crate::client::operations::Client;
 use crate::rpc::convert;
-use crate::rpc::message::{self, executed};
+use crate::rpc::message::executed;
 use crate::types::transaction::{Part, Priority};
 use crate::types::{Freshness, PartitionId};
 
@@ -18,17 +18,17 @@ use crate::types::{Freshness, PartitionId};
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 /// The pause before a retry if reserving has failed.
-const PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 type Partitions = watch::Sender<BTreeSet<PartitionId>>;
 
-/// Where a transaction may have reservations. Dropping it releases them in the background. Left to expire, they would
-/// delay the next caller, which may then be cancelled too.
+/// The partitions in which a transaction may have reservations. Dropping it releases them in the background. Left to
+/// expire, they would delay the next caller, which may then be cancelled too.
 #[derive(Default)]
 pub(super) struct Reserved(Option<Partitions>);
 
 impl Transaction {
-    /// Waits for the transaction's turn, for as long as it waits for reservations at all. False if no time is left.
+    /// Waits until the reservations are granted or the transaction is exempt from them. False if no time is left.
     pub(super) async fn wait_for_retry(
         &self,
         reserved: &mut Reserved,
@@ -36,15 +36,15 @@ impl Transaction {
         hold: Duration,
     ) -> bool {
         let reserved = reserved.0.get_or_insert_with(|| self.release_on_drop());
-        while let Ok(left) = self.left() {
-            match self.reserve(reserved, part, hold, RESERVE_TIMEOUT.min(left / 2)).await {
-                Some(false) if Instant::now() < self.turn.exempt_at => continue,
+        while let Ok(remaining) = self.remaining() {
+            match self.reserve(reserved, part, hold, RESERVE_TIMEOUT.min(remaining / 2)).await {
+                Some(false) if Instant::now() < self.ticket.exempt_at => continue,
                 Some(_) => {}
-                None => tokio::time::sleep(PAUSE).await,
+                None => tokio::time::sleep(RETRY_DELAY).await,
             }
             break;
         }
-        self.left().is_ok()
+        self.remaining().is_ok()
     }
 
     pub(super) async fn release(&self, reserved: Reserved) {
@@ -54,7 +54,7 @@ impl Transaction {
     }
 
     fn release_on_drop(&self) -> Partitions {
-        let (client, priority) = (self.client.clone(), self.turn.priority);
+        let (client, priority) = (self.client.clone(), self.ticket.priority);
         let (sender, mut reserved) = watch::channel(BTreeSet::new());
         let release = async move {
             while reserved.changed().await.is_ok() {}
@@ -79,13 +79,13 @@ impl Transaction {
             parts.extend(reserved.difference(&wanted).map(|to| (*to, Part::default())));
             reserved.extend(&wanted);
         });
-        let granted = send(&self.client, parts, self.turn.priority, hold, timeout).await;
+        let granted = send(&self.client, parts, self.ticket.priority, hold, timeout).await;
         reserved.send_replace(wanted);
         granted
     }
 }
 
-/// An empty part releases. Returns whether it is the transaction's turn in all partitions, or `None` if a request failed.
+/// An empty part releases. Returns whether all partitions granted the reservation, or `None` if a request failed.
 async fn send(
     client: &Client,
     parts: BTreeMap<PartitionId, Part>,
@@ -94,12 +94,11 @@ async fn send(
     timeout: Duration,
 ) -> Option<bool> {
     let requests = stream::iter(parts).map(|(to, part)| async move {
-        let operation = Some(convert::reserve(to, &part, priority, hold));
-        let execute = message::Execute { operation, ..message::Execute::default() };
+        let execute = convert::reserve(to, &part, priority, hold).into();
         let executed = client.execute(Some(to), execute, Freshness::default(), timeout).await;
         Some(executed.ok()?.result == Some(executed::Result::Granted(true)))
     });
-    let all = requests.buffer_unordered(AT_ONCE).collect::<Vec<_>>();
-    let answers = tokio::time::timeout(timeout, all).await.ok()?;
-    answers.into_iter().try_fold(true, |all, granted| Some(granted? && all))
+    let all = requests.buffer_unordered(CONCURRENCY).collect::<Vec<_>>();
+    let replies = tokio::time::timeout(timeout, all).await.ok()?;
+    replies.into_iter().try_fold(true, |all, granted| Some(granted? && all))
 }

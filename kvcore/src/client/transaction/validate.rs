@@ -1,39 +1,17 @@
-//! Checks that the reads of an attempt held at one moment, if possible without a log entry. ADR 0026 has the argument.
-
-use std::collections::BTreeMap;
+//! Checks that an attempt's reads were valid at one point in time, if possible without a log entry. See ADR 0026.
 
 use futures::{StreamExt, stream};
-use parking_lot::RwLock;
 
 use super::buffer::Buffer;
-use super::commit::{naming, nothing_applied};
-use super::{AT_ONCE, Transaction};
+use super::commit::{nothing_applied, with_check_context};
+use super::{CONCURRENCY, Transaction};
 use crate::rpc::convert;
-use crate::rpc::message::{self, executed};
+use crate::rpc::message::executed;
 use crate::types::transaction::{Check, Part};
 use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
 
 /// Up to this many bytes, keys that all exist are read again. Such reads are batched, and every version serves them.
 const REREAD_BYTES: usize = 1024 * 1024;
-
-/// The deletion count that each partition's leader last reported to any read of a client.
-#[derive(Default)]
-pub(in crate::client) struct DeletionCounts(RwLock<BTreeMap<PartitionId, u64>>);
-
-impl DeletionCounts {
-    pub(in crate::client) fn learn(&self, reported: &[message::DeletionCount]) {
-        for &message::DeletionCount { partition, count } in reported {
-            let partition = convert::partition_id(partition);
-            if self.get(partition) != Some(count) {
-                self.0.write().insert(partition, count);
-            }
-        }
-    }
-
-    fn get(&self, partition: PartitionId) -> Option<u64> {
-        self.0.read().get(&partition).copied()
-    }
-}
 
 impl Transaction {
     pub(super) async fn validate(&self, buffer: &Buffer, part: &Part) -> Result<()> {
@@ -53,40 +31,40 @@ impl Transaction {
         for ((index, check), read) in part.checks.iter().zip(again) {
             let current = read.map_or(0, |(_, revision)| revision);
             if !matches!(check, Check::Revision { revision, .. } if *revision == current) {
-                return Err(naming(Error::check_failed(*index, Some(current)), check));
+                return Err(with_check_context(Error::check_failed(*index, Some(current)), check));
             }
         }
         Ok(())
     }
 
-    /// False if a partition cannot tell.
+    /// Returns false if a partition's check is inconclusive.
     async fn validate_at_leaders(&self, checks: &Part) -> Result<bool> {
-        let (client, layout) = (&self.client, self.client.layout(self.left()?).await?);
+        let (client, layout) = (&self.client, self.client.layout(self.remaining()?).await?);
         client.limits.check_transaction(checks)?;
         limits::check_transaction_range_bytes(checks.range_weight(&layout))?;
-        let _room = client.in_flight.take(checks.weight())?;
+        let _permit = client.in_flight.take(checks.weight())?;
         // All counts must be older than the first request.
         let counts = &client.background.deletion_counts;
         let parts = checks.split(&layout).into_iter().map(|(to, part)| (to, part, counts.get(to)));
-        let mut answers = stream::iter(Vec::from_iter(parts))
+        let mut replies = stream::iter(Vec::from_iter(parts))
             .map(|(to, part, since)| self.validate_at(to, part, since))
-            .buffer_unordered(AT_ONCE);
+            .buffer_unordered(CONCURRENCY);
         let mut all = true;
-        while let Some(held) = answers.next().await {
+        while let Some(held) = replies.next().await {
             all &= held?;
         }
         Ok(all)
     }
 
     async fn validate_at(&self, to: PartitionId, part: Part, since: Option<u64>) -> Result<bool> {
-        let operation = Some(convert::validate(to, part.clone(), since));
-        let execute = message::Execute { operation, ..message::Execute::default() };
-        match self.client.execute(Some(to), execute, Freshness::default(), self.left()?).await {
+        let execute = convert::validate(to, part.clone(), since).into();
+        match self.client.execute(Some(to), execute, Freshness::default(), self.remaining()?).await
+        {
             Ok(executed) => Ok(executed.result == Some(executed::Result::Validated(true))),
             Err(error) if error.kind() == Kind::Unsupported => Ok(false),
             Err(error) => Err(match error.failed_check().and_then(|nth| part.checks.get(nth)) {
                 Some((index, check)) => {
-                    naming(Error::check_failed(*index, error.revision()), check)
+                    with_check_context(Error::check_failed(*index, error.revision()), check)
                 }
                 None => error,
             }),

@@ -1,6 +1,6 @@
-//! One watch's undelivered events, and how far it has fetched and taken each partition's journal.
+//! One watch's undelivered events, and its fetched and consumed positions in each partition's journal.
 //!
-//! An initial listing stands for all changes up to the revisions noted when the watch was opened. Pairs with later
+//! An initial listing covers all changes up to the revisions recorded when the watch was opened. Pairs with later
 //! revisions are left out of it, and changes with earlier ones are left out of the events, so nothing arrives twice.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 
 use super::cursor::{ByPartition, Cursor, Origin, inherited};
 use super::quota::Quota;
-use crate::client::kv::scan::Pair;
+use crate::client::kv::pair::Pair;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Error, Kind, Layout, Owner, PartitionId, Result, Revision, Room};
+use crate::types::{Error, Kind, Layout, MemoryPermit, Owner, PartitionId, Result, Revision};
 
-/// A watch takes no further changes above this many buffered bytes.
+/// A watch accepts no further changes above this many buffered bytes.
 const BUFFER_BYTES: usize = 1024 * 1024;
-/// What a change counts besides its key and value.
+/// The bytes charged per change in addition to its key and value.
 const OVERHEAD: usize = 128;
 
 /// The slot of a watch of one key or key group. Its positions continue through all splits, so it needs no other.
@@ -35,7 +35,7 @@ pub struct Event {
     pub value: Option<Bytes>,
     /// The revision of the change. It grows with each change of the key.
     pub revision: Revision,
-    /// Whether this is no change, but the marker that the watcher has caught up with the state at the start.
+    /// Whether this event only marks that the watcher has caught up with the initial state.
     pub synced: bool,
     /// The cursor before its page, and its own slot and position if it is from a journal.
     cursor: Cursor,
@@ -67,7 +67,7 @@ pub(super) struct Page {
     /// The bytes of all pages of the client.
     total: Arc<AtomicUsize>,
     /// Each owner is charged once, for as long as one of its watches holds the page.
-    rooms: Mutex<BTreeMap<Owner, Weak<Room>>>,
+    permits: Mutex<BTreeMap<Owner, Weak<MemoryPermit>>>,
 }
 
 impl Page {
@@ -76,15 +76,15 @@ impl Page {
             |it: &Journaled| OVERHEAD + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
         let bytes = changes.iter().map(size).sum();
         total.fetch_add(bytes, Ordering::Relaxed);
-        Page { changes, bytes, total: total.clone(), rooms: Mutex::default() }
+        Page { changes, bytes, total: total.clone(), permits: Mutex::default() }
     }
 
-    fn charge(&self, quota: &Quota) -> Result<Arc<Room>> {
-        let mut rooms = self.rooms.lock();
-        let known = rooms.entry(quota.owner).or_default();
-        let room = known.upgrade().map_or_else(|| quota.take(self.bytes).map(Arc::new), Ok)?;
-        *known = Arc::downgrade(&room);
-        Ok(room)
+    fn charge(&self, quota: &Quota) -> Result<Arc<MemoryPermit>> {
+        let mut permits = self.permits.lock();
+        let known = permits.entry(quota.owner).or_default();
+        let permit = known.upgrade().map_or_else(|| quota.take(self.bytes).map(Arc::new), Ok)?;
+        *known = Arc::downgrade(&permit);
+        Ok(permit)
     }
 }
 
@@ -94,20 +94,20 @@ impl Drop for Page {
     }
 }
 
-/// A page in a watch's queue. `next` is the index of a change that the watch wants.
+/// A page in a watch's queue. `next` is the index of the next change to deliver.
 struct Queued {
     slot: PartitionId,
     page: Arc<Page>,
     next: usize,
     cursor: Option<Cursor>,
-    _room: Option<Arc<Room>>,
+    _permit: Option<Arc<MemoryPermit>>,
 }
 
 /// A watch's progress in one partition.
 #[derive(Clone, Copy)]
 struct Slot {
     fetched: u64,
-    taken: u64,
+    consumed: u64,
     /// Its pages in the queue.
     queued: usize,
     /// Whether its partition has split. Its children take over when the queue has no page of it.
@@ -116,7 +116,7 @@ struct Slot {
 
 impl Slot {
     fn position(&self) -> u64 {
-        if self.queued == 0 { self.fetched } else { self.taken }
+        if self.queued == 0 { self.fetched } else { self.consumed }
     }
 }
 
@@ -136,11 +136,11 @@ struct State {
     slots: BTreeMap<PartitionId, Slot>,
     queue: VecDeque<Queued>,
     bytes: usize,
-    /// Set when the buffer is full, until half of it is taken.
+    /// Set when the buffer is full, until half of it is consumed.
     paused: bool,
     listing: Option<Bytes>,
     listed: VecDeque<Pair>,
-    listed_room: Option<Room>,
+    listed_permit: Option<MemoryPermit>,
     marker: Marker,
     error: Option<Error>,
 }
@@ -151,7 +151,7 @@ impl State {
         Cursor { origin: self.origin.clone(), positions, listing: self.listing.clone() }
     }
 
-    /// The revision up to which the listing stands for a partition's changes.
+    /// The revision up to which the listing covers a partition's changes.
     fn listed_revision(&self, slot: PartitionId) -> Revision {
         inherited(&self.origin.listed, &self.layout, slot).unwrap_or(0)
     }
@@ -196,7 +196,7 @@ impl State {
         let (slot, mut rest) = (front.slot, front.page.changes.iter().skip(front.next));
         let Journaled { position, revision, key, value } = rest.next()?.clone();
         let progress = self.slots.get_mut(&slot)?;
-        progress.taken = position;
+        progress.consumed = position;
         match rest.position(|change| change.revision > listed) {
             Some(skipped) => {
                 front.next += 1 + skipped;
@@ -212,8 +212,8 @@ impl State {
     }
 }
 
-/// What a watch wants from a partition.
-pub(super) struct Want {
+/// A watch's next fetch from a partition.
+pub(super) struct Demand {
     pub(super) after: u64,
     /// Whether it waits for the position to advance, even without changes.
     pub(super) urgent: bool,
@@ -239,7 +239,7 @@ impl Buffer {
         mark_synced: bool,
         quota: Option<Arc<Quota>>,
     ) -> Buffer {
-        let slot = |at| Slot { fetched: at, taken: at, queued: 0, replaced: false };
+        let slot = |at| Slot { fetched: at, consumed: at, queued: 0, replaced: false };
         let slots = cursor.positions.iter().map(|&(id, at)| (id, slot(at)));
         let (single, rules) = (layout.single_leaf(&filter).is_some(), layout.rules.version());
         let state = State {
@@ -251,7 +251,7 @@ impl Buffer {
             paused: false,
             listing: cursor.listing,
             listed: VecDeque::new(),
-            listed_room: None,
+            listed_permit: None,
             marker: if mark_synced { Marker::AwaitsTargets } else { Marker::NotWanted },
             error: None,
         };
@@ -292,16 +292,16 @@ impl Buffer {
         self.state.lock().cursor()
     }
 
-    /// Takes the next event, and says whether that has made room to fetch again.
+    /// Returns the next event, and whether fetching can resume.
     pub(super) fn pop(&self) -> Result<(Option<Event>, bool)> {
         let mut state = self.state.lock();
         if !state.has_event() {
-            return state.error.as_ref().map_or(Ok((None, false)), |error| Err(error.again()));
+            return state.error.as_ref().map_or(Ok((None, false)), |error| Err(error.duplicate()));
         }
         if let Some(Pair { key, value, revision }) = state.listed.pop_front() {
             state.listing = Some(key.clone());
             let (cursor, last) = (state.cursor(), state.listed.is_empty());
-            state.listed_room.take_if(|_| last);
+            state.listed_permit.take_if(|_| last);
             drop(state);
             if last {
                 self.changed.notify_waiters();
@@ -337,15 +337,15 @@ impl Buffer {
             let bytes = pairs.iter().map(|it| OVERHEAD + it.key.len() + it.value.len()).sum();
             match self.quota.as_ref().map(|quota| quota.take(bytes)).transpose() {
                 _ if state.error.is_some() => {}
-                Ok(room) => (state.listed, state.listed_room) = (pairs.into(), room),
+                Ok(permit) => (state.listed, state.listed_permit) = (pairs.into(), permit),
                 Err(error) => state.error = Some(error),
             }
         });
         self.state.lock().error.is_none()
     }
 
-    /// Waits until the last page of the listing is taken.
-    pub(super) async fn listed_taken(&self) {
+    /// Waits until the last page of the listing is consumed.
+    pub(super) async fn listed_consumed(&self) {
         self.until(|state| state.listed.is_empty()).await;
     }
 
@@ -385,23 +385,23 @@ impl Buffer {
         }
     }
 
-    /// What it wants from a partition that exists, unless it is full or has ended.
-    pub(super) fn want(&self, partition: PartitionId) -> Option<Want> {
+    /// The next fetch from an existing partition; `None` if the buffer is full or the watch has ended.
+    pub(super) fn demand(&self, partition: PartitionId) -> Option<Demand> {
         let state = &mut *self.state.lock();
         let slot =
             self.slot(state, partition).filter(|_| !state.paused && state.error.is_none())?;
         let after = state.slots.get(&slot)?.fetched;
-        Some(Want { after, urgent: state.target(slot) > Some(after) })
+        Some(Demand { after, urgent: state.target(slot) > Some(after) })
     }
 
-    /// Offers the answer to a poll: all matching changes between `from` and `to`, except up to `oldest`. With `scarce`, the
-    /// client's memory for watches is used up.
+    /// Offers a poll result: all matching changes between `from` and `to`, except up to `oldest`. With `low_memory`,
+    /// the client's memory for watches is exhausted.
     pub(super) fn offer(
         &self,
         partition: PartitionId,
         [from, oldest, to]: [u64; 3],
         page: &Arc<Page>,
-        scarce: bool,
+        low_memory: bool,
     ) {
         let mut guard = self.state.lock();
         let Some(slot) = self.slot(&mut guard, partition) else { return };
@@ -423,21 +423,21 @@ impl Buffer {
             }
             Some(_) if state.paused => return,
             Some(next) => match self.quota.as_ref().map(|quota| page.charge(quota)).transpose() {
-                // Taking a buffered event makes it fetch again.
+                // Consuming a buffered event resumes fetching.
                 Err(_) if !state.queue.is_empty() => state.paused = true,
                 Err(error) => state.error = Some(error),
-                Ok(_room) => {
-                    let (taken, queued) = (progress.position(), progress.queued + 1);
-                    *progress = Slot { fetched: to, taken, queued, ..*progress };
+                Ok(_permit) => {
+                    let (consumed, queued) = (progress.position(), progress.queued + 1);
+                    *progress = Slot { fetched: to, consumed, queued, ..*progress };
                     state.queue.push_back(Queued {
                         slot,
                         page: page.clone(),
                         next,
                         cursor: None,
-                        _room,
+                        _permit,
                     });
                     state.bytes += page.bytes;
-                    state.paused = scarce || state.bytes >= BUFFER_BYTES;
+                    state.paused = low_memory || state.bytes >= BUFFER_BYTES;
                 }
             },
         }

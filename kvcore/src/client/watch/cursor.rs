@@ -11,9 +11,9 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::types::watch::Filter;
-use crate::types::{Error, Kind, Layout, PartitionId, Result};
+use crate::types::{Error, Layout, PartitionId, Result};
 
-/// It makes the text begin with a letter, so that no command line takes a cursor for an option.
+/// Makes the text begin with a letter, so that a cursor is never parsed as a command-line option.
 const VERSION: u8 = 1;
 const WITH_PARTITIONS: u8 = 2;
 
@@ -32,17 +32,17 @@ pub(super) fn inherited(
     numbers.get(at).map(|it| it.1)
 }
 
-/// What stays the same throughout a watch.
+/// The immutable part of a watch's cursor.
 #[derive(Debug)]
 pub(super) struct Origin {
     cluster: Vec<u8>,
     /// A hash of the key or prefix.
     filter: [u8; 8],
-    /// For each partition of the watch, the revision up to which the initial listing stands for the changes. Empty without one.
+    /// Per partition, the revision up to which the initial listing covers the changes. Empty without a listing.
     pub(super) listed: ByPartition,
 }
 
-/// It differs within a key group, because a position from before the rule is of another partition.
+/// Differs within a key group, because a position from before the rule belongs to another partition.
 fn hash(filter: &Filter, grouped: bool) -> [u8; 8] {
     xxh3_64_with_seed(&filter.key, u64::from(filter.exact) + 2 * u64::from(grouped)).to_le_bytes()
 }
@@ -52,13 +52,18 @@ impl Origin {
         Origin { cluster: cluster.to_vec(), filter: hash(filter, false), listed }
     }
 
-    /// The same for a filter that may lie within a key group.
-    pub(super) fn under(self, layout: &Layout, filter: &Filter) -> Origin {
+    /// Rehashes the filter, which may be within a key group.
+    pub(super) fn with_layout(self, layout: &Layout, filter: &Filter) -> Origin {
         Origin { filter: hash(filter, layout.rules.is_grouped(&filter.key)), ..self }
     }
 
-    /// Whether it is of this cluster, from before the filter became part of a key group.
-    pub(super) fn predates_group(&self, cluster: &[u8], layout: &Layout, filter: &Filter) -> bool {
+    /// Whether the cursor is from this cluster, but from before the filter became part of a key group.
+    pub(super) fn predates_key_group(
+        &self,
+        cluster: &[u8],
+        layout: &Layout,
+        filter: &Filter,
+    ) -> bool {
         self.cluster == cluster && self.filter != hash(filter, layout.rules.is_grouped(&filter.key))
     }
 }
@@ -71,10 +76,6 @@ pub(super) struct Cursor {
     pub(super) positions: Arc<[(PartitionId, u64)]>,
     /// During the initial listing, the last key that was listed; empty before the first.
     pub(super) listing: Option<Bytes>,
-}
-
-fn invalid(message: &str) -> Error {
-    Error::new(Kind::InvalidArgument, message)
 }
 
 impl Cursor {
@@ -100,14 +101,17 @@ impl Cursor {
     }
 
     fn decode(text: &str) -> Result<Cursor> {
-        let malformed = || invalid("the cursor is malformed; pass an event's cursor unchanged");
+        let malformed =
+            || Error::invalid_argument("the cursor is malformed; pass an event's cursor unchanged");
         let bytes = URL_SAFE_NO_PAD.decode(text.trim()).map_err(|_| malformed())?;
         match bytes.split_last_chunk() {
             Some((body, sum)) if crc32c::crc32c(body).to_le_bytes() == *sum => match body {
                 [VERSION, fields @ ..] => Cursor::of_fields(fields).ok_or_else(malformed),
                 [WITH_PARTITIONS, fields @ ..] => Cursor::of_named(fields).ok_or_else(malformed),
                 [] => Err(malformed()),
-                _ => Err(invalid("the cursor is from a newer version of distkv; upgrade this one")),
+                _ => Err(Error::invalid_argument(
+                    "the cursor is from a newer version of distkv; upgrade this one",
+                )),
             },
             _ => Err(malformed()),
         }
@@ -138,12 +142,14 @@ impl Cursor {
     pub(super) fn parse(text: &str, filter: &Filter) -> Result<Cursor> {
         let cursor = Cursor::decode(text)?;
         if [false, true].into_iter().all(|grouped| cursor.origin.filter != hash(filter, grouped)) {
-            return Err(invalid("the cursor belongs to a watch of another key or prefix"));
+            return Err(Error::invalid_argument(
+                "the cursor belongs to a watch of another key or prefix",
+            ));
         }
         Ok(cursor)
     }
 
-    /// The same cursor for the leaves of the cluster whose journals have reached these positions.
+    /// Maps the cursor to the current leaves, whose journal positions are `now`.
     pub(super) fn resumed(
         self,
         cluster: &[u8],
@@ -155,12 +161,12 @@ impl Cursor {
         });
         match (self.origin.cluster == cluster, positions.collect()) {
             (true, Some(positions)) => Ok(Cursor { positions, ..self }),
-            (true, None) => Err(invalid(
+            (true, None) => Err(Error::invalid_argument(
                 "the cursor is ahead of this cluster's history; watch again without it",
             )),
-            (false, _) => {
-                Err(invalid("the cursor belongs to another cluster; watch again without it"))
-            }
+            (false, _) => Err(Error::invalid_argument(
+                "the cursor belongs to another cluster; watch again without it",
+            )),
         }
     }
 }
@@ -226,8 +232,9 @@ mod tests {
         let text = text();
         for at in 0..text.len() {
             let other = if &text[at..=at] == "B" { "C" } else { "B" };
-            for damaged in [text[..at].to_owned(), [&text[..at], other, &text[at + 1..]].concat()] {
-                let error = Cursor::decode(&damaged).unwrap_err();
+            for corrupted in [text[..at].to_owned(), [&text[..at], other, &text[at + 1..]].concat()]
+            {
+                let error = Cursor::decode(&corrupted).unwrap_err();
                 assert!(error.message().contains("malformed"), "{error}");
             }
         }

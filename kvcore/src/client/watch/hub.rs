@@ -1,49 +1,28 @@
-//! Polls the partitions' journals for all watches of a client.
-//!
-//! Watches form groups. A group keeps one long poll per partition for the watches that are up to date. A second poll, which
-//! never waits, serves those that are behind, so a slow watcher delays no other.
+//! Assigns a client's watches to groups that share polls.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::backoff::{PAUSE, TIMEOUT};
-use super::buffer::{Buffer, Page};
-use crate::client::operations::{Client, unexpected};
-use crate::rpc::convert;
-use crate::rpc::message::coordinate::Step;
-use crate::rpc::message::{self, executed};
-use crate::types::watch::{Filter, Journaled};
-use crate::types::{Bug, Error, Freshness, Kind, Layout, PartitionId, Result, limits, planted};
+use super::buffer::Buffer;
+use crate::types::{Error, Kind, Layout, PartitionId, Result, limits};
 
 /// The keys and prefixes of a group take at most this many bytes, plus one of them.
 const GROUP_BYTES: usize = 64 * 1024;
 /// Polls in flight. If more are needed, they wait only briefly and take turns.
-const POLLS: usize = 2048;
-const WAIT: Duration = Duration::from_secs(20);
-const SHORT_WAIT: Duration = Duration::from_millis(100);
-/// The bytes that the watches of a client buffer before each is held to one small page.
+pub(super) const POLLS: usize = 2048;
+/// The bytes that the watches of a client buffer before each is limited to one small page.
 const TOTAL_BYTES: usize = 64 * 1024 * 1024;
-/// The bytes of the journal that a poll reads: normally, and above that total.
-const PAGE_BYTES: u32 = 256 * 1024;
-const SMALL_PAGE_BYTES: u32 = 16 * 1024;
-/// The first pause after a failed poll. It doubles up to [`PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
 /// The groups of one client.
 pub(in crate::client) struct Hub {
     groups: Mutex<Vec<Arc<Group>>>,
     /// The number of long polls that the groups need, and the permits for them.
-    needed: AtomicUsize,
-    permits: Semaphore,
-    buffered: Arc<AtomicUsize>,
+    pub(super) needed: AtomicUsize,
+    pub(super) permits: Semaphore,
+    pub(super) buffered: Arc<AtomicUsize>,
 }
 
 impl Default for Hub {
@@ -56,69 +35,17 @@ impl Default for Hub {
 /// Watches that share polls. It ends with its last member.
 pub(super) struct Group {
     /// The leaf that held the key or key group of each member when it joined; `None` for other prefixes.
-    leaf: Option<PartitionId>,
+    pub(super) leaf: Option<PartitionId>,
     /// The partitions that it polls.
-    polled: AtomicUsize,
-    members: Mutex<Vec<Arc<Buffer>>>,
-    /// Changes when a member may want something that the polls in flight do not ask for.
-    changed: watch::Sender<()>,
-}
-
-/// Ends the members if the group's task ends first, which happens when the client is closed.
-struct Running(Client, Arc<Group>);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0
-            .background
-            .hub
-            .needed
-            .fetch_sub(self.1.polled.load(Ordering::Relaxed), Ordering::Relaxed);
-        let members = std::mem::take(&mut *self.1.members.lock());
-        for buffer in members {
-            buffer.close(Error::new(Kind::Closed, "the watch's client or node is closed"));
-        }
-    }
-}
-
-impl Running {
-    /// Polls partitions, and after a split their children, until the group has no members.
-    async fn follow_all(&self, partitions: Vec<PartitionId>) {
-        let mut following: FuturesUnordered<_> =
-            partitions.into_iter().map(|id| self.follow(id)).collect();
-        while let Some(Some(children)) = following.next().await {
-            following.extend(children.map(|child| self.follow(child)));
-        }
-    }
-
-    /// Polls one partition. Returns its children if it splits.
-    fn follow(&self, partition: PartitionId) -> BoxFuture<'_, Option<[PartitionId; 2]>> {
-        let Running(client, group) = self;
-        let counts = [&client.background.hub.needed, &group.polled];
-        counts.iter().for_each(|count| _ = count.fetch_add(1, Ordering::Relaxed));
-        let followed = async move {
-            let head = &AtomicU64::new(0);
-            let poller = |live| Poller { client, group, partition, head, live }.run();
-            let children = tokio::select! {
-                biased;
-                children = poller(true) => children,
-                children = poller(false) => children,
-            };
-            counts.iter().for_each(|count| _ = count.fetch_sub(1, Ordering::Relaxed));
-            children
-        };
-        followed.boxed()
-    }
+    pub(super) polled: AtomicUsize,
+    pub(super) members: Mutex<Vec<Arc<Buffer>>>,
+    /// Signalled when the polls in flight may no longer cover all members.
+    pub(super) changed: watch::Sender<()>,
 }
 
 impl Hub {
-    /// Starts polling for a watch.
-    pub(super) fn join(
-        &self,
-        client: &Client,
-        buffer: &Arc<Buffer>,
-        layout: &Layout,
-    ) -> Result<Arc<Group>> {
+    /// Adds a watch to a group. Returns the group, and whether it is new.
+    pub(super) fn join(&self, buffer: &Arc<Buffer>, layout: &Layout) -> Result<(Arc<Group>, bool)> {
         let member = buffer.clone();
         let leaf = layout.single_leaf(&buffer.filter);
         let (mut groups, mut watches) = (self.groups.lock(), 0);
@@ -139,7 +66,7 @@ impl Hub {
             {
                 members.push(member);
                 group.replan();
-                return Ok(group.clone());
+                return Ok((group.clone(), false));
             }
         }
         let group = Arc::new(Group {
@@ -149,15 +76,10 @@ impl Hub {
             changed: watch::Sender::new(()),
         });
         groups.push(group.clone());
-        drop(groups);
-        let partitions = leaf.map_or_else(|| layout.leaves().collect(), |leaf| vec![leaf]);
-        let running = Running(client.clone(), group.clone());
-        let task = async move { running.follow_all(partitions).await };
-        client.background.spawn(task.boxed());
-        Ok(group)
+        Ok((group, true))
     }
 
-    fn is_scarce(&self) -> bool {
+    pub(super) fn is_low_on_memory(&self) -> bool {
         self.buffered.load(Ordering::Relaxed) >= TOTAL_BYTES
     }
 }
@@ -175,197 +97,7 @@ impl Group {
         }
     }
 
-    fn members(&self) -> Vec<Arc<Buffer>> {
+    pub(super) fn members(&self) -> Vec<Arc<Buffer>> {
         self.members.lock().clone()
     }
-}
-
-/// What one poll asks for.
-struct Plan {
-    after: u64,
-    /// Sorted, without repetitions.
-    filters: Vec<Arc<Filter>>,
-    waits: bool,
-}
-
-impl Plan {
-    fn covers(&self, other: &Plan) -> bool {
-        self.after <= other.after
-            && (other.waits || !self.waits)
-            && other.filters.iter().all(|filter| self.filters.binary_search(filter).is_ok())
-    }
-}
-
-/// One of a group's two pollers of a partition.
-struct Poller<'a> {
-    client: &'a Client,
-    group: &'a Group,
-    partition: PartitionId,
-    /// The position of the last long poll. Members below it are behind.
-    head: &'a AtomicU64,
-    live: bool,
-}
-
-impl Poller<'_> {
-    /// Polls until the group has no members, or else returns the children that have replaced the partition.
-    async fn run(self) -> Option<[PartitionId; 2]> {
-        let (mut changed, mut failures) = (self.group.changed.subscribe(), 0);
-        loop {
-            changed.mark_unchanged();
-            if self.group.members.lock().is_empty() {
-                return None;
-            }
-            if let Some(layout) = self.client.layout.get().filter(|it| it.has_split(self.partition))
-            {
-                return Some(layout.children(self.partition));
-            }
-            let Some(plan) = self.plan() else {
-                drop(changed.changed().await);
-                continue;
-            };
-            if self.live {
-                self.head.store(plan.after, Ordering::Relaxed);
-            }
-            let outdated = async {
-                while changed.changed().await.is_ok()
-                    && !self.group.members.lock().is_empty()
-                    && (!self.live || self.plan().is_none_or(|wanted| plan.covers(&wanted)))
-                {
-                }
-            };
-            // Boxed, so that idle pollers stay small.
-            let polled = tokio::select! {
-                biased;
-                polled = self.poll(&plan, failures > 0).boxed() => polled,
-                () = outdated => continue,
-            };
-            match polled {
-                Ok(true) => {
-                    failures = 0;
-                    continue;
-                }
-                Ok(false) => {}
-                Err(error) if error.kind().retryable() => {
-                    tracing::debug!(%error, "a poll for changes failed")
-                }
-                Err(error) => self.fail(&plan, &error).boxed().await,
-            }
-            tokio::time::sleep(PAUSE.min(FIRST_PAUSE * (1 << failures))).await;
-            failures = 8.min(failures + 1);
-        }
-    }
-
-    fn plan(&self) -> Option<Plan> {
-        let head = self.head.load(Ordering::Relaxed);
-        let mut plan = Plan { after: u64::MAX, filters: Vec::new(), waits: self.live };
-        for buffer in self.group.members() {
-            if let Some(want) =
-                buffer.want(self.partition).filter(|want| (want.after >= head) == self.live)
-            {
-                plan.after = plan.after.min(want.after);
-                plan.waits &= !want.urgent;
-                if let Err(at) = plan.filters.binary_search(&buffer.filter) {
-                    plan.filters.insert(at, buffer.filter.clone());
-                }
-            }
-        }
-        Some(plan).filter(|plan| !plan.filters.is_empty())
-    }
-
-    /// `None` if the partition has split.
-    async fn request(
-        &self,
-        filters: &[Arc<Filter>],
-        after: u64,
-        wait: Duration,
-    ) -> Result<Option<message::Polled>> {
-        let poll = message::Poll {
-            partition: self.partition.0.into(),
-            filters: filters.iter().map(|filter| Filter::clone(filter).into()).collect(),
-            after,
-            bytes: if self.client.background.hub.is_scarce() {
-                SMALL_PAGE_BYTES
-            } else {
-                PAGE_BYTES
-            },
-            wait_ms: wait.as_millis() as u32,
-        };
-        let operation = Some(convert::coordinate(Step::Poll(poll)));
-        let execute = message::Execute { operation, ..message::Execute::default() };
-        // As long as a long poll in any case, so that a large value can arrive.
-        let sent = self.client.send_once(
-            Some(self.partition),
-            execute,
-            Freshness::default(),
-            WAIT + TIMEOUT,
-        );
-        let executed = sent.await?;
-        match executed.result {
-            Some(executed::Result::Polled(polled)) => Ok(Some(polled)),
-            None if executed.leaves.len() > 1 => Ok(None),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Polls once and offers the answer to the members. False if repeating it at once would be in vain.
-    async fn poll(&self, plan: &Plan, after_failure: bool) -> Result<bool> {
-        let hub = &self.client.background.hub;
-        let _permit = hub.permits.acquire().await;
-        let wait = if hub.needed.load(Ordering::Relaxed) < POLLS { WAIT } else { SHORT_WAIT };
-        let after = plan.after + u64::from(after_failure && planted(Bug::DroppedEvent));
-        let polled = self
-            .request(&plan.filters, after, if plan.waits { wait } else { Duration::ZERO })
-            .await?;
-        let Some(polled) = polled else { return Ok(true) };
-        let mut pages = vec![None; plan.filters.len()];
-        for buffer in self.group.members() {
-            let Ok(index) = plan.filters.binary_search(&buffer.filter) else { continue };
-            let Some(page) = pages.get_mut(index) else { continue };
-            let page = page.get_or_insert_with(|| {
-                Arc::new(Page::new(matching(&polled, &buffer.filter), &hub.buffered))
-            });
-            let incomplete = polled.incomplete.iter().find(|it| it.filter as usize == index);
-            let oldest = incomplete.map_or(0, |it| it.oldest);
-            buffer.offer(
-                self.partition,
-                [plan.after, oldest, polled.position],
-                page,
-                hub.is_scarce(),
-            );
-        }
-        if !self.live {
-            self.group.replan();
-        }
-        Ok(plan.waits || polled.position > plan.after)
-    }
-
-    /// Ends the members that a permanent error concerns. A denial may be for only some of the filters.
-    async fn fail(&self, plan: &Plan, error: &Error) {
-        for filter in plan.filters.chunks(1) {
-            let refused = match error.kind() {
-                Kind::PermissionDenied => {
-                    self.request(filter, u64::MAX, Duration::ZERO).await.err()
-                }
-                _ => Some(error.again()),
-            };
-            if let Some(error) = refused.filter(|error| !error.kind().retryable()) {
-                let members = self.group.members().into_iter();
-                members
-                    .filter(|it| filter.contains(&it.filter))
-                    .for_each(|it| it.fail(error.again()));
-            }
-        }
-    }
-}
-
-/// The changes that match a filter, copied out of their packet.
-fn matching(polled: &message::Polled, filter: &Filter) -> Vec<Journaled> {
-    let matching = polled.changes.iter().filter(|change| filter.matches(&change.key));
-    let copies = matching.map(|change| Journaled {
-        position: change.position,
-        revision: change.revision,
-        key: Bytes::copy_from_slice(&change.key),
-        value: change.value.as_deref().map(Bytes::copy_from_slice),
-    });
-    copies.collect()
 }

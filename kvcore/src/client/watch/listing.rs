@@ -1,6 +1,6 @@
 //! The initial listing of a watch.
 //!
-//! It reads ahead only while the watcher keeps up. Otherwise it keeps one page, and starts a new scan when that is taken.
+//! It reads ahead only while the watcher keeps up. Otherwise it keeps one page, and starts a new scan when that is consumed.
 
 use std::time::Duration;
 
@@ -11,30 +11,31 @@ use tokio::time::Instant;
 use super::backoff::{TIMEOUT, pause_after};
 use super::buffer::Buffer;
 use super::quota::Quota;
-use crate::client::kv::scan::{Pair, Query, Scan, behind, just_behind};
+use crate::client::kv::pair::Pair;
+use crate::client::kv::scan::{Query, Scan, key_after, prefix_end};
 use crate::client::operations::Client;
 use crate::types::watch::Filter;
 use crate::types::{Freshness, Result};
 
-/// How long a listing keeps its scan while a page is not taken.
-const STALL: Duration = Duration::from_millis(250);
+/// How long a listing keeps its scan while a page is not consumed.
+const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// Under a quota: the bytes that a scan reads ahead, and how long it runs before other listings get a turn.
 const READ_AHEAD: usize = 2 * 1024 * 1024;
-const TURN: Duration = Duration::from_secs(1);
+const TIME_SLICE: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Lists the keys after `after`, and returns when the watcher has taken them all.
+    /// Lists the keys after `after`, and returns when the watcher has consumed them all.
     pub(super) async fn list(&self, buffer: &Buffer, after: Bytes) -> Result<()> {
         let Filter { exact, key } = &*buffer.filter;
         let mut start =
-            if after.is_empty() { key.clone() } else { just_behind(&after).max(key.clone()) };
+            if after.is_empty() { key.clone() } else { key_after(&after).max(key.clone()) };
         let mut more = if *exact { after.is_empty() } else { start.starts_with(key) };
         while more {
             match self.list_some(buffer, &mut start).await {
                 Ok(unfinished) => more = unfinished,
                 Err(error) => pause_after(error).await?,
             }
-            buffer.listed_taken().await;
+            buffer.listed_consumed().await;
         }
         buffer.end_listing();
         Ok(())
@@ -51,21 +52,27 @@ impl Client {
             buffer.push_listed(Vec::from_iter(pair));
             return Ok(false);
         }
-        let query =
-            Query { start: start.clone(), end: behind(key), timeout: TIMEOUT, ..Query::default() };
-        let (mut scan, begun) = (Scan::new(self.clone(), query), Instant::now());
+        let query = Query {
+            start: start.clone(),
+            end: prefix_end(key),
+            timeout: TIMEOUT,
+            ..Query::default()
+        };
+        let (mut scan, started) = (Scan::new(self.clone(), query), Instant::now());
         if permits.is_some() {
             scan.read_ahead = READ_AHEAD;
         }
         loop {
             let pairs = scan.next().await?;
             let Some(last) = pairs.last() else { return Ok(false) };
-            *start = just_behind(&last.key);
+            *start = key_after(&last.key);
             if !buffer.push_listed(pairs) || scan.is_finished() {
                 return Ok(false);
             }
-            let yields = permits.is_some() && begun.elapsed() >= TURN;
-            if yields || tokio::time::timeout(STALL, buffer.listed_taken()).await.is_err() {
+            let yields = permits.is_some() && started.elapsed() >= TIME_SLICE;
+            if yields
+                || tokio::time::timeout(STALL_TIMEOUT, buffer.listed_consumed()).await.is_err()
+            {
                 return Ok(true);
             }
         }

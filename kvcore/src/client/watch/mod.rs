@@ -3,7 +3,7 @@
 //! - This file opens a watch, and `listing` runs its initial listing.
 //! - `quota` limits the watches that a node runs for gRPC callers.
 //! - `buffer` holds one watch's undelivered events and its position.
-//! - `hub` polls the partitions' journals, with one request for many watches.
+//! - `hub` groups watches, and `poller` polls the partitions' journals with one request per group.
 //! - `cursor` encodes a position as text.
 //! - `backoff` holds the timeout of requests and the pause between them.
 //!
@@ -12,8 +12,9 @@
 mod backoff;
 mod buffer;
 mod cursor;
-mod hub;
+pub(super) mod hub;
 mod listing;
+mod poller;
 mod quota;
 
 use std::collections::BTreeMap;
@@ -30,17 +31,16 @@ use self::buffer::{Buffer, SINGLE, history_lost};
 pub use self::cursor::rewrite_cursor;
 use self::cursor::{ByPartition, Cursor, Origin};
 use self::hub::Group;
-pub(super) use self::hub::Hub;
 use self::quota::Quota;
 pub(crate) use self::quota::WatchLimits;
 use super::operations::{Client, unexpected};
-use super::retry::LONGEST;
+use super::retry::deadline_after;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::Filter;
 use crate::types::{Error, Freshness, Kind, Layout, PartitionId, Result};
 
-/// What to watch.
+/// The parameters of a watch.
 #[derive(Clone, Debug)]
 pub struct WatchQuery {
     /// The key or prefix.
@@ -49,7 +49,7 @@ pub struct WatchQuery {
     pub initial: bool,
     /// Whether to report when the watcher has caught up with the state at the start.
     pub mark_synced: bool,
-    /// Where to resume.
+    /// The cursor to resume from.
     pub cursor: Option<String>,
 }
 
@@ -83,7 +83,7 @@ impl Client {
         let cluster = subscribed.values().next().map(|it| it.cluster.as_ref()).unwrap_or_default();
         let now = positions(&subscribed);
         let cursor = match resumed {
-            Some(cursor) if cursor.origin.predates_group(cluster, &layout, &filter) => {
+            Some(cursor) if cursor.origin.predates_key_group(cluster, &layout, &filter) => {
                 return Err(history_lost());
             }
             Some(cursor) => {
@@ -98,7 +98,7 @@ impl Client {
                 let listed = subscribed.iter().filter(|_| query.initial);
                 let listed = listed.map(|(slot, it)| (*slot, it.revision));
                 let origin = Arc::new(
-                    Origin::new(cluster, &filter, listed.collect()).under(&layout, &filter),
+                    Origin::new(cluster, &filter, listed.collect()).with_layout(&layout, &filter),
                 );
                 Cursor {
                     origin,
@@ -113,7 +113,7 @@ impl Client {
         if listing.is_none() {
             buffer.set_targets(&now);
         }
-        let group = self.background.hub.join(self, &buffer, &layout)?;
+        let group = poller::start(self, &buffer, &layout)?;
         if let Some(after) = listing {
             let (client, buffer, group) = (self.clone(), buffer.clone(), group.clone());
             let task = async move {
@@ -131,14 +131,14 @@ impl Client {
         Ok(Watch { buffer, group })
     }
 
-    /// Subscribes in each leaf that the filter concerns. Returns the layout that it found, and the answers by slot.
+    /// Subscribes in each partition that the filter covers. Returns the layout and the replies.
     async fn subscribe(
         &self,
         filter: &Filter,
         timeout: Duration,
     ) -> Result<(Layout, Subscriptions)> {
-        let deadline = Instant::now() + timeout.min(LONGEST);
-        let left = || deadline.saturating_duration_since(Instant::now());
+        let deadline = deadline_after(timeout);
+        let remaining = || deadline.saturating_duration_since(Instant::now());
         let mut layout = self.layout(timeout).await?;
         loop {
             let (single, rules) = (layout.single_leaf(filter), Some(layout.rules.version()));
@@ -147,18 +147,18 @@ impl Client {
                 let (partition, filter) = (leaf.0.into(), Some(filter.clone().into()));
                 (*leaf, Step::Subscribe(message::Subscribe { partition, filter, rules }))
             });
-            let results = self.steps(steps.collect(), Freshness::default(), left()).await?;
+            let results = self.steps(steps.collect(), Freshness::default(), remaining()).await?;
             let mut subscribed = Subscriptions::new();
             for (leaf, result) in leaves.iter().zip(results) {
-                if let Some(executed::Result::Subscribed(answer)) = result {
-                    subscribed.insert(if single.is_some() { SINGLE } else { *leaf }, answer);
+                if let Some(executed::Result::Subscribed(reply)) = result {
+                    subscribed.insert(if single.is_some() { SINGLE } else { *leaf }, reply);
                 }
             }
             if subscribed.len() == leaves.len() {
                 return Ok((layout, subscribed));
             }
-            // The others have split or know another rule, and have said so.
-            let before = std::mem::replace(&mut layout, self.layout(left()).await?);
+            // The other partitions have reported a split or a new key group rule.
+            let before = std::mem::replace(&mut layout, self.layout(remaining()).await?);
             if before == layout {
                 return Err(unexpected());
             }
@@ -184,7 +184,7 @@ impl Client {
     }
 }
 
-/// The answers to a subscription, by slot.
+/// The replies to a subscription, by slot.
 type Subscriptions = BTreeMap<PartitionId, message::Subscribed>;
 
 fn positions(subscribed: &Subscriptions) -> ByPartition {
@@ -195,7 +195,7 @@ impl Watch {
     /// The next event, if one has arrived.
     ///
     /// # Errors
-    /// After the buffered events, why the watch has ended.
+    /// The error that ended the watch, once the buffered events are consumed.
     pub fn try_next(&self) -> Result<Option<Event>> {
         let (event, resumes) = self.buffer.pop()?;
         if resumes {
@@ -210,7 +210,7 @@ impl Watch {
         async move { buffer.ready().await }
     }
 
-    /// The cursor after the last event that was taken.
+    /// The cursor after the last consumed event.
     pub fn cursor(&self) -> String {
         self.buffer.cursor().to_text()
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::types::{Budget, Owner, Result, Room};
+use crate::types::{Budget, MemoryPermit, Owner, Result};
 
 /// Initial listings that read ahead at once, per node and per owner.
 const LISTINGS: usize = 16;
@@ -19,7 +19,7 @@ pub(crate) struct WatchLimits {
     owners: Mutex<BTreeMap<Owner, Weak<Quota>>>,
 }
 
-/// One owner's part of them.
+/// One owner's share of the node's limits.
 pub(crate) struct Quota {
     pub(super) owner: Owner,
     memory: Budget,
@@ -48,7 +48,7 @@ impl WatchLimits {
 
 impl Quota {
     /// Reserves memory for unread events.
-    pub(super) fn take(&self, bytes: usize) -> Result<Room> {
+    pub(super) fn take(&self, bytes: usize) -> Result<MemoryPermit> {
         self.memory.take_for(self.owner, bytes)
     }
 

@@ -20,34 +20,31 @@ use crate::types::{Error, Kind, Result};
 
 /// Tables in level 0 at which writers of large batches are slowed down.
 pub(super) const SLOWDOWN: u64 = 20;
-/// Those at which RocksDB does so with all writers, and makes flushes wait. It counts on small batches: a large one that it
-/// refuses, and that is tried again, has to wait for longer each time.
-pub(super) const STALL: u64 = 30;
-/// From so many bytes on a batch is large.
-const LARGE: usize = MIB;
-/// Bytes a second that large batches may bring when they are slowed down.
-const SLOWED_BYTES: u64 = 16 * MIB as u64;
+/// The minimum size of a large batch.
+const LARGE_BATCH_BYTES: usize = MIB;
+/// The rate for throttled large batches, in bytes per second.
+const THROTTLED_RATE: u64 = 16 * MIB as u64;
 
-/// How long to wait while nothing moves.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The same while tables are being merged: they go all at once, at the end.
-const MERGING: Duration = Duration::from_secs(900);
-const PAUSE: Duration = Duration::from_millis(10);
+/// How long to wait without progress.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout while a compaction runs, since its input tables disappear only at the end.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Two looks at the count that lie further apart say nothing about now.
-const LOOKS: Duration = Duration::from_secs(5);
-/// For how long a failed compaction explains why writers are refused.
+/// A failure between samples further apart than this may be stale.
+const MAX_SAMPLE_GAP: Duration = Duration::from_secs(5);
+/// How long after a failed compaction rejected writes are attributed to a full disk.
 const RECENT: Duration = Duration::from_secs(3);
 
-/// What is known of compactions that fall behind.
+/// The state of the compaction backlog.
 pub(super) struct Backlog {
-    /// Of those that failed for want of space.
-    looks: Mutex<Looks>,
+    /// Detects compactions that ran out of space.
+    sampler: Mutex<FailureSampler>,
     /// Limits large batches while many tables wait.
     limiter: Mutex<RateLimiter<Instant>>,
 }
 
-struct Looks {
+struct FailureSampler {
     failures: u64,
     last: Instant,
     failed: Option<Instant>,
@@ -56,13 +53,13 @@ struct Looks {
 impl Backlog {
     pub(super) fn new() -> Backlog {
         let now = Instant::now();
-        let looks = Mutex::new(Looks { failures: 0, last: now, failed: None });
-        Backlog { looks, limiter: Mutex::new(RateLimiter::new(Duration::ZERO)) }
+        let sampler = Mutex::new(FailureSampler { failures: 0, last: now, failed: None });
+        Backlog { sampler, limiter: Mutex::new(RateLimiter::new(Duration::ZERO)) }
     }
 
-    /// Refuses a large batch that comes too soon after the one before it. To be asked before it is made.
+    /// Rate-limits large batches. Call it before building the batch.
     pub(super) fn admit(&self, engine: &RocksEngine, bytes: usize) -> Result<()> {
-        if bytes < LARGE {
+        if bytes < LARGE_BATCH_BYTES {
             return Ok(());
         }
         engine.probe()?;
@@ -78,22 +75,22 @@ impl Backlog {
         }
         // Batches admitted without a backlog must not add up to a long delay.
         limiter.cap_delay(now, Duration::ZERO);
-        limiter.charge(now, transfer_time(bytes as u64, SLOWED_BYTES));
+        limiter.charge(now, transfer_time(bytes as u64, THROTTLED_RATE));
         Ok(())
     }
 
-    /// Whether compactions have lately failed for want of space. Only what fails between two looks is
-    /// noticed. What fails for another reason stops all writes, so it does not come here.
-    pub(super) fn wants_space(&self, database: &Database) -> bool {
+    /// Whether a compaction recently ran out of space, judged by the error count between two calls. Other compaction
+    /// errors stop all writes, so they never reach this check.
+    pub(super) fn is_out_of_space(&self, database: &Database) -> bool {
         let failures = database.property_int_value(rocksdb::properties::BACKGROUND_ERRORS);
         let failures = failures.ok().flatten().unwrap_or_default();
-        self.looks.lock().look(failures, Instant::now())
+        self.sampler.lock().sample(failures, Instant::now())
     }
 }
 
-impl Looks {
-    fn look(&mut self, failures: u64, now: Instant) -> bool {
-        if failures > self.failures && now.duration_since(self.last) < LOOKS {
+impl FailureSampler {
+    fn sample(&mut self, failures: u64, now: Instant) -> bool {
+        if failures > self.failures && now.duration_since(self.last) < MAX_SAMPLE_GAP {
             self.failed = Some(now);
         }
         self.failures = failures;
@@ -102,54 +99,52 @@ impl Looks {
     }
 }
 
-/// The error of writers and others when compactions want space.
 pub(super) fn no_space() -> Error {
     Error::new(Kind::StorageFull, "no disk space for compaction; free some space")
 }
 
-/// Returns when each family has fewer than `tables` in level 0, and writers are let in. As long as
-/// the backlog gets smaller there is no end to hope.
+/// Waits until each family has fewer than `tables` in level 0 and writes are accepted. Progress resets the timeout.
 pub(super) fn wait(engine: &RocksEngine, tables: u64) -> Result<()> {
-    let mut least = u64::MAX;
+    let mut min = u64::MAX;
     let mut since = Instant::now();
     loop {
         let waiting = level_0(&engine.database)?;
-        let writers = engine.probe();
-        match writers {
+        let writable = engine.probe();
+        match writable {
             Ok(()) if waiting < tables => return Ok(()),
             Err(error) if error.kind() != Kind::Overloaded => return Err(error),
             _ => {}
         }
-        if engine.backlog.wants_space(&engine.database) {
+        if engine.backlog.is_out_of_space(&engine.database) {
             return Err(no_space());
         }
-        if waiting < least {
-            (least, since) = (waiting, Instant::now());
+        if waiting < min {
+            (min, since) = (waiting, Instant::now());
         }
-        let merging =
+        let compacting =
             engine.database.property_int_value(rocksdb::properties::NUM_RUNNING_COMPACTIONS);
-        let merging = merging.ok().flatten().is_some_and(|running| running > 0);
-        if since.elapsed() > if merging { MERGING } else { PATIENCE } {
+        let compacting = compacting.ok().flatten().is_some_and(|running| running > 0);
+        if since.elapsed() > if compacting { COMPACTION_TIMEOUT } else { TIMEOUT } {
             return Err(Error::new(Kind::Overloaded, "timed out waiting for compaction")
                 .with("tables", waiting)
                 .with("limit", tables));
         }
-        sleep(PAUSE);
+        sleep(POLL_INTERVAL);
     }
 }
 
 /// The number of tables in level 0 of the family that has more of them.
 pub(super) fn level_0(database: &Database) -> Result<u64> {
-    let mut most = 0;
+    let mut max = 0;
     for family in [Family::Data, Family::Meta] {
         let name = rocksdb::properties::num_files_at_level(0);
         let value = database.property_value_cf(handle(database, family)?, &*name);
         let tables = value.map_err(error::on_read)?.and_then(|value| value.parse().ok());
         let tables: u64 =
             tables.ok_or_else(|| Error::internal("the number of tables is not known"))?;
-        most = most.max(tables);
+        max = max.max(tables);
     }
-    Ok(most)
+    Ok(max)
 }
 
 #[cfg(test)]
@@ -160,12 +155,12 @@ mod tests {
     fn a_failure_counts_while_it_is_recent() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut looks = Looks { failures: 0, last: start, failed: None };
-        assert!(!looks.look(0, at(1)));
-        assert!(looks.look(1, at(2)));
-        assert!(looks.look(1, at(4)), "the next try may not have failed yet");
-        assert!(!looks.look(1, at(6)), "there was time to try again");
-        assert!(!looks.look(7, at(60)), "nobody knows when these were");
-        assert!(looks.look(8, at(61)));
+        let mut sampler = FailureSampler { failures: 0, last: start, failed: None };
+        assert!(!sampler.sample(0, at(1)));
+        assert!(sampler.sample(1, at(2)));
+        assert!(sampler.sample(1, at(4)), "the next try may not have failed yet");
+        assert!(!sampler.sample(1, at(6)), "there was time to try again");
+        assert!(!sampler.sample(7, at(60)), "these failures may be stale");
+        assert!(sampler.sample(8, at(61)));
     }
 }

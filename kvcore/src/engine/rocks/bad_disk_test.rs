@@ -6,56 +6,50 @@ use std::time::{Duration, Instant};
 
 use tempfile::tempdir;
 
-use super::tests::{PATIENCE, noise, numbers, open, write, write_both};
+use super::tests::{noise, numbers, open, open_with_memory, write, write_both};
 use super::*;
+use crate::engine::testing::{TIMEOUT, put};
 
 /// Runs another test of this file in a process of its own, made by a shell script that ends with
 /// `exec "$@"`. Returns whether the script got that far.
-fn in_a_process(test: &str, script: &str, dir: &Path) -> bool {
+fn run_in_subprocess(test: &str, script: &str, dir: &Path) -> bool {
+    let name = format!("engine::rocks::bad_disk_test::{test}");
     let output = std::process::Command::new("sh")
         .args(["-c", script, "sh"])
         .arg(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            &format!("engine::rocks::bad_disk_test::{test}"),
-            "--ignored",
-            "--nocapture",
-        ])
+        .args(["--exact", &name, "--ignored", "--nocapture"])
         .env("DISTKV_TEST_DIRECTORY", dir)
         .output()
         .unwrap();
-    let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
-    println!("{said}");
-    if !said.contains("running 1 test") {
+    let text = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap()).concat();
+    println!("{text}");
+    if !text.contains("running 1 test") {
         return false;
     }
     assert!(output.status.success(), "the test in the other process failed");
     true
 }
 
-fn given_directory() -> PathBuf {
+fn test_directory() -> PathBuf {
     PathBuf::from(std::env::var_os("DISTKV_TEST_DIRECTORY").unwrap())
 }
 
-/// RocksDB goes by whether a failed write was for want of space, so any other error will do: here
-/// no file may become larger than 1 MiB.
+/// RocksDB treats all write errors except a full disk alike, so a file size limit of 1 MiB simulates a disk failure.
 #[test]
-fn a_disk_that_fails_is_remembered() {
+fn a_disk_error_is_fatal_until_reopen() {
     let root = tempdir().unwrap();
     let script = r#"trap "" XFSZ; ulimit -S -f 1024 && exec "$@""#;
-    assert!(in_a_process("behind_a_limit_on_files", script, root.path()), "no such limit");
+    assert!(run_in_subprocess("with_a_file_size_limit", script, root.path()), "no such limit");
 }
 
 #[test]
-#[ignore = "run by a_disk_that_fails_is_remembered"]
-fn behind_a_limit_on_files() {
-    let dir = given_directory().join("state");
-    let options = RocksOptions { memory_limit: 64 * 1024 * 1024, ..RocksOptions::default() };
-    let engine = RocksEngine::open(&dir, options.clone()).unwrap();
+#[ignore = "run by a_disk_error_is_fatal_until_reopen"]
+fn with_a_file_size_limit() {
+    let dir = test_directory().join("state");
+    let engine = open_with_memory(&dir, 64 << 20);
     write_both(&engine, 1, 10);
     engine.flush().unwrap();
-    let mut batch = Batch::new();
-    batch.put(Family::Data, 2_u32.to_be_bytes(), noise(2, 2 * 1024 * 1024));
+    let batch = put(2_u32.to_be_bytes(), noise(2, 2 * 1024 * 1024));
     engine.write(&batch).unwrap();
     assert!(engine.failure().is_none());
     let error = engine.flush().unwrap_err();
@@ -67,51 +61,50 @@ fn behind_a_limit_on_files() {
     assert_eq!(numbers(&engine, Family::Data), [1, 2]);
     assert_eq!(engine.get_persisted(Family::Data, &2_u32.to_be_bytes()).unwrap(), None);
     drop(engine);
-    let engine = RocksEngine::open(&dir, options).unwrap();
+    let engine = open_with_memory(&dir, 64 << 20);
     assert!(engine.failure().is_none());
     assert_eq!(numbers(&engine, Family::Data), [1]);
     write_both(&engine, 3, 10);
     engine.flush().unwrap();
 }
 
-/// Runs a test on a file system of so many MiB, if one may be mounted here.
+/// Runs a test on a file system of `mib` MiB, if mounting is permitted.
 fn on_a_small_disk(test: &str, mib: usize) {
     let root = tempdir().unwrap();
     let script = format!(
         r#"exec unshare --user --map-root-user --mount sh -c '
         mount -t tmpfs -o size={mib}m small "$DISTKV_TEST_DIRECTORY" && exec "$@"' sh "$@""#
     );
-    if !in_a_process(test, &script, root.path()) {
-        println!("not tested: nothing may be mounted here");
+    if !run_in_subprocess(test, &script, root.path()) {
+        println!("not tested: mounting is not permitted");
     }
 }
 
 #[test]
-fn a_full_disk_loses_nothing_and_heals() {
-    on_a_small_disk("without_room_to_flush", 32);
+fn a_full_disk_loses_nothing_and_recovers() {
+    on_a_small_disk("without_space_to_flush", 32);
 }
 
 #[test]
-fn a_disk_too_full_to_compact_is_full_and_heals() {
-    on_a_small_disk("without_room_to_compact", 128);
+fn compaction_reports_a_full_disk_and_recovers() {
+    on_a_small_disk("without_space_to_compact", 128);
 }
 
-/// Writes until it is not refused any more. The product promises 10 seconds, and other things have
-/// to happen in them.
-fn heals(mut try_write: impl FnMut() -> Result<()>) {
+/// Retries until a write succeeds. The documented recovery time is 10 seconds, which must also cover other steps.
+fn assert_recovers(mut try_write: impl FnMut() -> Result<()>) {
     let since = Instant::now();
     while let Err(error) = try_write() {
         assert!(error.kind().retryable(), "{error:?}");
-        assert!(since.elapsed() < Duration::from_secs(9), "not healed: {error:?}");
+        assert!(since.elapsed() < Duration::from_secs(9), "not recovered: {error:?}");
         std::thread::sleep(Duration::from_millis(10));
     }
-    println!("writes went on {:?} after there was room", since.elapsed());
+    println!("writes resumed {:?} after space was freed", since.elapsed());
 }
 
 #[test]
-#[ignore = "run by a_full_disk_loses_nothing_and_heals"]
-fn without_room_to_flush() {
-    let small_disk = given_directory();
+#[ignore = "run by a_full_disk_loses_nothing_and_recovers"]
+fn without_space_to_flush() {
+    let small_disk = test_directory();
     let (dir, ballast) = (small_disk.join("state"), small_disk.join("ballast"));
     let engine = open(&dir);
     fs::write(&ballast, vec![0; 12 * 1024 * 1024]).unwrap();
@@ -136,10 +129,10 @@ fn without_room_to_flush() {
     assert_eq!(error.kind(), Kind::StorageFull, "{error:?}");
     assert_eq!(engine.flush().unwrap_err().kind(), Kind::StorageFull);
     assert_eq!(numbers(&engine, Family::Data), (0..written).collect::<Vec<_>>());
-    assert!(engine.failure().is_none(), "a full disk is no failure");
+    assert!(engine.failure().is_none(), "a full disk is not fatal");
 
     fs::remove_file(&ballast).unwrap();
-    heals(|| try_write(written));
+    assert_recovers(|| try_write(written));
     engine.flush().unwrap();
     drop(engine);
     let engine = open(&dir);
@@ -148,19 +141,16 @@ fn without_room_to_flush() {
     }
 }
 
-/// Flushes still find room here, and RocksDB has writers wait for the compaction as for any other.
+/// Flushes still have space here, and RocksDB stalls writers as for any compaction backlog.
 #[test]
-#[ignore = "run by a_disk_too_full_to_compact_is_full_and_heals"]
-fn without_room_to_compact() {
-    const PAIRS: u32 = 3_400; // 33 MiB, and a little less room.
-    let small_disk = given_directory();
+#[ignore = "run by compaction_reports_a_full_disk_and_recovers"]
+fn without_space_to_compact() {
+    const PAIRS: u32 = 3_400; // 33 MiB, slightly more than the free space.
+    let small_disk = test_directory();
     let (dir, ballast) = (small_disk.join("state"), small_disk.join("ballast"));
-    let options = RocksOptions { memory_limit: 16 * 1024 * 1024, ..RocksOptions::default() };
-    let engine = RocksEngine::open(&dir, options).unwrap();
+    let engine = open_with_memory(&dir, 16 << 20);
     for number in 0..PAIRS {
-        let mut batch = Batch::new();
-        batch.put(Family::Data, number.to_be_bytes(), noise(number, 10_000));
-        write(&engine, &batch);
+        write(&engine, &put(number.to_be_bytes(), noise(number, 10_000)));
     }
     engine.flush().unwrap();
     let data = handle(&engine.database, Family::Data).unwrap();
@@ -171,25 +161,22 @@ fn without_room_to_compact() {
     let mut round = 0;
     let mut versions = vec![0; PAIRS as usize];
     let mut try_write = || -> Result<()> {
-        // All over the keys, so that every compaction has to copy nearly everything.
+        // Spread over all keys, so that every compaction has to copy nearly everything.
         let number = round * 401 % PAIRS;
-        let mut batch = Batch::new();
-        let value = noise(number + round, 10_000);
-        batch.put(Family::Data, number.to_be_bytes(), value);
-        engine.write(&batch)?;
+        engine.write(&put(number.to_be_bytes(), noise(number + round, 10_000)))?;
         versions[number as usize] = round;
         round += 1;
         Ok(())
     };
     let since = Instant::now();
     let wait = || {
-        assert!(since.elapsed() < PATIENCE, "compaction has room");
+        assert!(since.elapsed() < TIMEOUT, "compaction did not run out of space");
         std::thread::sleep(Duration::from_millis(1));
     };
     // Few tables, for a small disk.
     let few = [("level0_file_num_compaction_trigger", "4")];
     engine.database.set_options_cf(data, &few).unwrap();
-    // Enough for a compaction. When it has failed three times, what it had written is gone again.
+    // Enough tables to trigger a compaction. After three failures, its partial output has been deleted.
     while backlog::level_0(&engine.database).unwrap() < 4 {
         for _ in 0..90 {
             try_write().unwrap();
@@ -212,11 +199,11 @@ fn without_room_to_compact() {
     };
     assert_eq!(error.kind(), Kind::StorageFull, "{error:?}");
     assert!(error.message().contains("no disk space for compaction"), "{error}");
-    assert!(engine.failure().is_none(), "a full disk is no failure");
+    assert!(engine.failure().is_none(), "a full disk is not fatal");
     assert_eq!(engine.flush().unwrap_err().kind(), Kind::StorageFull);
 
     fs::remove_file(&ballast).unwrap();
-    heals(&mut try_write);
+    assert_recovers(&mut try_write);
     for (number, round) in (0..PAIRS).zip(versions) {
         let value = engine.get(Family::Data, &number.to_be_bytes()).unwrap().unwrap();
         assert!(value == noise(number + round, 10_000), "a value was lost");

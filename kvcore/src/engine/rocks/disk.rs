@@ -18,18 +18,20 @@ use parking_lot::RwLock;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{RocksEngine, RocksOptions};
-use crate::engine::{Batch, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
+use crate::engine::{
+    Batch, Engine, Family, FamilyRange, Operation, Ranges, Run, RunWriter, Runs, View,
+};
 use crate::types::{Error, Kind, Result};
 
-/// How long to wait for views to be let go of.
-const RELEASE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(10);
+/// How long to wait for views to be dropped.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An engine over one directory that outlives failures of its database.
 pub struct DiskEngine {
     dir: PathBuf,
     options: RocksOptions,
-    /// None while it is opened anew, and after that has failed.
+    /// `None` while reopening, and after a failed reopen.
     open: RwLock<Option<Arc<RocksEngine>>>,
 }
 
@@ -39,7 +41,7 @@ impl DiskEngine {
     /// # Errors
     /// As [`RocksEngine::open`].
     pub fn open(dir: &Path, options: RocksOptions) -> Result<DiskEngine> {
-        remove(&salvaged(dir))?;
+        remove(&salvage_path(dir))?;
         let engine = RocksEngine::open(dir, options.clone())?;
         Ok(DiskEngine { dir: dir.to_owned(), options, open: RwLock::new(Some(Arc::new(engine))) })
     }
@@ -51,19 +53,18 @@ impl DiskEngine {
         })
     }
 
-    /// Takes the database away from everybody else; gives it back if somebody does not let go of it. None
-    /// if there is none.
+    /// Takes exclusive ownership of the database, if it is open. Puts it back if it stays in use.
     fn take(&self) -> Result<Option<Arc<RocksEngine>>> {
         let Some(engine) = self.open.write().take() else { return Ok(None) };
         let since = Instant::now();
-        while Arc::strong_count(&engine) > 1 || engine.viewers() > 0 {
-            if since.elapsed() > RELEASE {
-                let viewers = engine.viewers();
+        while Arc::strong_count(&engine) > 1 || engine.view_count() > 0 {
+            if since.elapsed() > RELEASE_TIMEOUT {
+                let views = engine.view_count();
                 *self.open.write() = Some(engine);
                 return Err(Error::new(Kind::Overloaded, "the storage engine is still in use")
-                    .with("views", viewers));
+                    .with("views", views));
             }
-            sleep(PAUSE);
+            sleep(POLL_INTERVAL);
         }
         Ok(Some(engine))
     }
@@ -74,14 +75,14 @@ impl DiskEngine {
         Ok(())
     }
 
-    /// Copies into a new database what can be read of the old one.
+    /// Copies the readable groups into a new database.
     fn copy(
         &self,
         old: &Arc<RocksEngine>,
         groups: &[Ranges],
-        damaged: &mut dyn FnMut(usize, Error) -> Result<()>,
+        on_corrupt: &mut dyn FnMut(usize, Error) -> Result<()>,
     ) -> Result<()> {
-        let new = salvaged(&self.dir);
+        let new = salvage_path(&self.dir);
         remove(&new)?;
         let fresh = RocksEngine::open(&new, self.options.clone())?;
         let runs_dir = new.join("runs");
@@ -93,7 +94,7 @@ impl DiskEngine {
             match runs {
                 Ok(runs) => fresh.import(ranges, &runs, &Batch::new())?,
                 Err(error) if error.kind() == Kind::Corruption || error.is_unreadable() => {
-                    damaged(number, error)?;
+                    on_corrupt(number, error)?;
                 }
                 Err(error) => return Err(error),
             }
@@ -103,22 +104,22 @@ impl DiskEngine {
     }
 }
 
-/// Where the copy is made: beside the directory, so that the two can change places.
-fn salvaged(dir: &Path) -> PathBuf {
+/// The path of the salvaged copy: a sibling directory, so that the two can be swapped.
+fn salvage_path(dir: &Path) -> PathBuf {
     dir.with_extension("salvaged")
 }
 
-/// Where a database is kept out of which not everything could be copied. It may have the last copy of that.
-fn set_aside(dir: &Path) -> PathBuf {
+/// The path where a partly salvaged database is kept, since it may hold the last copy of some data.
+fn quarantine_path(dir: &Path) -> PathBuf {
     dir.with_extension("damaged")
 }
 
-/// Removes what was kept of a damaged database, if anything was: all that it had is elsewhere by now.
+/// Removes the corrupt database that salvage kept, if any. Call it once all its data exists elsewhere.
 ///
 /// # Errors
 /// `Internal`.
-pub fn forget_damaged(dir: &Path) -> Result<()> {
-    remove(&set_aside(dir))
+pub fn remove_corrupt_database(dir: &Path) -> Result<()> {
+    remove(&quarantine_path(dir))
 }
 
 fn remove(dir: &Path) -> Result<()> {
@@ -130,7 +131,7 @@ fn remove(dir: &Path) -> Result<()> {
     }
 }
 
-/// Has two directories change places, durably and in one step.
+/// Swaps two directories atomically and durably.
 fn exchange(one: &Path, other: &Path) -> Result<()> {
     let exchanged = || {
         renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?;
@@ -177,6 +178,7 @@ impl Engine for DiskEngine {
         }
     }
 
+    /// Checks that the directory was not removed, moved or replaced. Passes while the database is closed.
     fn check_in_place(&self) -> Result<()> {
         self.engine().map_or(Ok(()), |engine| engine.check_in_place())
     }
@@ -185,12 +187,12 @@ impl Engine for DiskEngine {
         self.engine().map_or(0, |engine| engine.unflushed_bytes())
     }
 
-    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
-        self.engine()?.reclaim(wanted)
+    fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
+        self.engine()?.reclaim(keep_going)
     }
 
-    fn compact(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
-        self.engine()?.compact(wanted)
+    fn compact(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
+        self.engine()?.compact(keep_going)
     }
 
     fn wants_flush(&self) -> bool {
@@ -205,7 +207,7 @@ impl Engine for DiskEngine {
     fn salvage(
         &self,
         groups: &[Ranges],
-        damaged: &mut dyn FnMut(usize, Error) -> Result<()>,
+        on_corrupt: &mut dyn FnMut(usize, Error) -> Result<()>,
     ) -> Result<()> {
         if self.open.read().is_none() {
             self.open_again()?;
@@ -213,23 +215,23 @@ impl Engine for DiskEngine {
         let Some(old) = self.take()? else {
             return Err(Error::internal("no database is open to salvage"));
         };
-        let mut whole = true;
-        let mut note = |number, error| {
-            whole = false;
-            damaged(number, error)
+        let mut complete = true;
+        let mut report = |number, error| {
+            complete = false;
+            on_corrupt(number, error)
         };
-        if let Err(error) = self.copy(&old, groups, &mut note) {
+        if let Err(error) = self.copy(&old, groups, &mut report) {
             *self.open.write() = Some(old);
-            // It takes room, which may be what was missing.
-            remove(&salvaged(&self.dir))?;
+            // The copy may have failed for lack of space.
+            remove(&salvage_path(&self.dir))?;
             return Err(error);
         }
         drop(old);
-        exchange(&self.dir, &salvaged(&self.dir))?;
-        if !whole && !set_aside(&self.dir).exists() {
-            fs::rename(salvaged(&self.dir), set_aside(&self.dir)).map_err(Error::from)?;
+        exchange(&self.dir, &salvage_path(&self.dir))?;
+        if !complete && !quarantine_path(&self.dir).exists() {
+            fs::rename(salvage_path(&self.dir), quarantine_path(&self.dir)).map_err(Error::from)?;
         }
-        remove(&salvaged(&self.dir))?;
+        remove(&salvage_path(&self.dir))?;
         self.open_again()
     }
 
@@ -250,12 +252,12 @@ impl Engine for DiskEngine {
 
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
-        self.engine()?.import_after(ranges, runs, last, sound)
+        self.engine()?.import_after(ranges, runs, last, on_validated)
     }
 
     fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {

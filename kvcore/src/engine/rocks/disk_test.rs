@@ -1,13 +1,8 @@
 //! Tests reopening after a failure and salvaging after corruption.
 
-use std::cell::RefCell;
-
 use super::*;
-use crate::engine::testing::conformance;
-
-fn small() -> RocksOptions {
-    RocksOptions { memory_limit: 2 << 20, ..RocksOptions::default() }
-}
+use crate::engine::rocks::tests::{flip_bits, small, state_dir, tables};
+use crate::engine::testing::{TIMEOUT, conformance};
 
 /// All keys that begin with that letter.
 fn letter(letter: char) -> Ranges {
@@ -24,32 +19,27 @@ fn write(engine: &dyn Engine, letter: char, pairs: u32) {
         batch.put(Family::Data, key.clone(), value);
         batch.put(Family::Meta, key, "record");
     }
-    engine.write_waiting(&batch, std::time::Duration::from_secs(30)).unwrap();
+    engine.write_waiting(&batch, TIMEOUT).unwrap();
 }
 
-fn count(engine: &dyn Engine, letter_of: char) -> usize {
+fn count(engine: &dyn Engine, prefix: char) -> usize {
     let view = engine.view().unwrap();
     let pairs = |(family, range)| view.scan(family, range, false, usize::MAX, usize::MAX);
-    letter(letter_of).into_iter().map(|part| pairs(part).unwrap().len()).sum()
+    letter(prefix).into_iter().map(|part| pairs(part).unwrap().len()).sum()
 }
 
 #[test]
-fn what_outlives_its_database_is_an_engine() {
-    let root = tempfile::tempdir().unwrap();
-    let opened = RefCell::new(0);
-    conformance::suite(|| {
-        *opened.borrow_mut() += 1;
-        let dir = root.path().join(opened.borrow().to_string());
-        let engine = DiskEngine::open(&dir, small()).unwrap();
+fn passes_the_conformance_suite_after_reopen() {
+    conformance::suite_on_disk(|dir| {
+        let engine = DiskEngine::open(dir, small()).unwrap();
         engine.reopen().unwrap();
         Arc::new(engine)
     });
 }
 
 #[test]
-fn an_engine_opened_anew_has_what_was_on_disk() {
-    let root = tempfile::tempdir().unwrap();
-    let dir = root.path().join("state");
+fn reopening_keeps_flushed_data() {
+    let (_root, dir) = state_dir();
     let engine = DiskEngine::open(&dir, small()).unwrap();
     write(&engine, 'a', 10);
     engine.flush().unwrap();
@@ -58,13 +48,12 @@ fn an_engine_opened_anew_has_what_was_on_disk() {
     write(&engine, 'b', 10);
     assert_eq!(count(&engine, 'b'), 20);
     assert!(engine.failure().is_none());
-    assert!(DiskEngine::open(&dir, small()).is_err(), "it holds its directory");
+    assert!(DiskEngine::open(&dir, small()).is_err(), "the directory is locked");
 }
 
 #[test]
-fn an_engine_that_cannot_be_opened_says_so_and_can_be_tried_again() {
-    let root = tempfile::tempdir().unwrap();
-    let dir = root.path().join("state");
+fn a_failed_reopen_is_reported_and_can_be_retried() {
+    let (root, dir) = state_dir();
     let engine = DiskEngine::open(&dir, small()).unwrap();
     write(&engine, 'a', 10);
     engine.flush().unwrap();
@@ -79,16 +68,9 @@ fn an_engine_that_cannot_be_opened_says_so_and_can_be_tried_again() {
     assert_eq!(count(&engine, 'a'), 20);
 }
 
-/// The tables on disk.
-fn tables(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.extension().is_some_and(|its| its == "sst")).collect()
-}
-
 #[test]
-fn what_can_be_read_is_salvaged_and_the_rest_is_told_before_it_is_dropped() {
-    let root = tempfile::tempdir().unwrap();
-    let dir = root.path().join("state");
+fn salvage_keeps_readable_groups_and_reports_corrupt_ones_first() {
+    let (_root, dir) = state_dir();
     let engine = DiskEngine::open(&dir, small()).unwrap();
     for letter in ['a', 'b', 'c'] {
         write(&engine, letter, 2000);
@@ -98,42 +80,39 @@ fn what_can_be_read_is_salvaged_and_the_rest_is_told_before_it_is_dropped() {
     drop(engine);
     // One block in the middle of the data: it belongs to one of the letters.
     let table = tables(&dir).into_iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap();
-    let mut bytes = fs::read(&table).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(&table, bytes).unwrap();
+    flip_bits(&table, table.metadata().unwrap().len() as usize / 2, 1);
 
     let engine = DiskEngine::open(&dir, small()).unwrap();
     let groups = [letter('a'), letter('b'), letter('c')];
     let refused = engine.salvage(&groups, &mut |_, _| Err(Error::internal("not now")));
     assert_eq!(refused.unwrap_err().kind(), Kind::Internal);
     assert_eq!(count(&engine, 'x'), 2, "nothing is dropped then");
-    let mut damaged = Vec::new();
+    let mut corrupt = Vec::new();
     engine
         .salvage(&groups, &mut |number, error| {
             assert_eq!(error.kind(), Kind::Corruption);
-            damaged.push(number);
+            corrupt.push(number);
             Ok(())
         })
         .unwrap();
-    assert_eq!(damaged.len(), 1, "{damaged:?}");
+    assert_eq!(corrupt.len(), 1, "{corrupt:?}");
     for (number, letter) in ['a', 'b', 'c'].into_iter().enumerate() {
-        let expected = if damaged.contains(&number) { 0 } else { 4000 };
+        let expected = if corrupt.contains(&number) { 0 } else { 4000 };
         assert_eq!(count(&engine, letter), expected, "{letter}");
     }
-    assert_eq!(count(&engine, 'x'), 0, "what is no group's is dropped");
+    assert_eq!(count(&engine, 'x'), 0, "keys outside all groups are dropped");
     write(&engine, 'd', 10);
     drop(engine);
-    assert!(!salvaged(&dir).exists());
+    assert!(!salvage_path(&dir).exists());
     let engine = DiskEngine::open(&dir, small()).unwrap();
     assert_eq!(count(&engine, 'd'), 20);
     drop(engine);
-    // It may be the last copy: what can be read of it is there until somebody says that it is needed no more.
-    let kept = DiskEngine::open(&set_aside(&dir), small()).unwrap();
+    // The old database may hold the last copy, so it stays readable until explicitly removed.
+    let kept = DiskEngine::open(&quarantine_path(&dir), small()).unwrap();
     assert_eq!(count(&kept, 'x'), 2);
     drop(kept);
-    forget_damaged(&dir).unwrap();
-    assert!(!set_aside(&dir).exists());
+    remove_corrupt_database(&dir).unwrap();
+    assert!(!quarantine_path(&dir).exists());
     let stopped = RocksEngine::open_read_only(&dir).unwrap();
     for family in [Family::Data, Family::Meta] {
         stopped.check(family).unwrap();
@@ -142,10 +121,9 @@ fn what_can_be_read_is_salvaged_and_the_rest_is_told_before_it_is_dropped() {
 
 #[test]
 fn a_copy_that_was_not_finished_is_removed() {
-    let root = tempfile::tempdir().unwrap();
-    let dir = root.path().join("state");
-    fs::create_dir(salvaged(&dir)).unwrap();
-    fs::write(salvaged(&dir).join("x"), "x").unwrap();
+    let (_root, dir) = state_dir();
+    fs::create_dir(salvage_path(&dir)).unwrap();
+    fs::write(salvage_path(&dir).join("x"), "x").unwrap();
     DiskEngine::open(&dir, small()).unwrap();
-    assert!(!salvaged(&dir).exists());
+    assert!(!salvage_path(&dir).exists());
 }

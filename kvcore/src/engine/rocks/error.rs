@@ -10,12 +10,11 @@ use parking_lot::Mutex;
 
 use crate::types::{Error, Kind};
 
-/// The one error of a disk that RocksDB gets over.
+/// The only disk error that RocksDB recovers from.
 const DISK_FULL: &str = "No space left on device";
-/// What a disk answers that cannot read a sector.
+/// The error for an unreadable sector.
 const UNREADABLE: &str = "Input/output error";
 
-/// A read that failed.
 pub(super) fn on_read(error: rocksdb::Error) -> Error {
     let unreadable = is_unreadable(error.as_ref());
     let error =
@@ -27,8 +26,8 @@ fn is_unreadable(text: &str) -> bool {
     text.starts_with("IO error") && text.contains(UNREADABLE)
 }
 
-/// A run that could not be looked at: when RocksDB makes nothing of a file, the file is to blame.
-pub(super) fn on_inspection(error: rocksdb::Error) -> Error {
+/// Maps an error from validating a run. A file that RocksDB cannot parse counts as corrupt.
+pub(super) fn on_validation(error: rocksdb::Error) -> Error {
     let kind = match classify(error.as_ref()) {
         Kind::Internal if !error.as_ref().starts_with("IO error") => Kind::Corruption,
         kind => kind,
@@ -36,7 +35,7 @@ pub(super) fn on_inspection(error: rocksdb::Error) -> Error {
     Error::new(kind, "sorted run does not parse").because(error)
 }
 
-/// A file outside the database that could not be written.
+/// Maps an error from writing a file outside the database.
 pub(super) fn on_export(error: rocksdb::Error) -> Error {
     let kind = match classify(error.as_ref()) {
         Kind::StorageFull => Kind::StorageFull,
@@ -45,7 +44,6 @@ pub(super) fn on_export(error: rocksdb::Error) -> Error {
     Error::new(kind, "cannot write a file for a snapshot or a split").because(error)
 }
 
-/// A file that could not become one of the database's.
 pub(super) fn on_ingestion(error: rocksdb::Error) -> Error {
     Error::new(classify(error.as_ref()), "cannot ingest a file of a snapshot or a split")
         .because(error)
@@ -56,38 +54,36 @@ pub(super) fn is_failed_link(error: &rocksdb::Error) -> bool {
     error.as_ref().contains("while link file to ")
 }
 
-/// A write or flush that failed.
+/// Maps a write or flush error.
 pub(super) fn on_write(error: rocksdb::Error) -> Error {
     let (kind, message) = classify_write(error.as_ref());
     Error::new(kind, message).because(error)
 }
 
-/// What the database has failed with for good, once it has.
+/// The database's fatal error, if any.
 #[derive(Default)]
 pub(super) struct Failure(Mutex<Option<Error>>);
 
 impl Failure {
-    /// A write that failed: remembered, if it was for good. The first one counts: what comes later
-    /// comes of it.
+    /// Maps a write error, and records it if it is the first fatal one. Later ones are its consequences.
     pub(super) fn on_write(&self, error: rocksdb::Error) -> Error {
-        let last = is_final(error.as_ref());
+        let fatal = is_fatal(error.as_ref());
         let error = on_write(error);
-        if last {
+        if fatal {
             let mut failed = self.0.lock();
             if failed.is_none() {
                 tracing::error!(%error, "the storage engine failed and rejects writes until reopened");
-                *failed = Some(error.again());
+                *failed = Some(error.duplicate());
             }
         }
         error
     }
 
     pub(super) fn get(&self) -> Option<Error> {
-        self.0.lock().as_ref().map(Error::again)
+        self.0.lock().as_ref().map(Error::duplicate)
     }
 }
 
-/// A database that could not be opened.
 pub(super) fn on_open(error: rocksdb::Error, dir: &Path) -> Error {
     let (kind, message) = classify_open(error.as_ref());
     Error::new(kind, message).with("directory", dir.display()).because(error)
@@ -109,33 +105,33 @@ fn classify_open(text: &str) -> (Kind, &'static str) {
 }
 
 fn classify_write(text: &str) -> (Kind, &'static str) {
-    if is_final(text) {
+    if is_fatal(text) {
         let kind = match classify(text) {
             Kind::Corruption => Kind::Corruption,
             _ => Kind::Internal,
         };
         return (kind, "the storage engine failed and rejects writes");
     }
-    // Writers are not made to wait where RocksDB would; it says so with these words.
+    // With `no_slowdown`, RocksDB returns this error instead of stalling.
     if text.starts_with("Result incomplete: Write stall") {
         return (Kind::Overloaded, "the storage engine is behind on earlier writes; retry later");
     }
     (classify(text), "writing to the storage engine failed")
 }
 
-/// Whether an error of a write means that no other will succeed.
-fn is_final(text: &str) -> bool {
+/// Whether all later writes will fail too.
+fn is_fatal(text: &str) -> bool {
     let text = text.strip_prefix("Result incomplete: ").unwrap_or(text);
     let stops = text.starts_with("IO error") || text.starts_with("Corruption");
     stops && !text.contains(DISK_FULL)
 }
 
-/// The kind of an error, from the words that RocksDB begins it with and the system's error in it.
+/// Classifies an error by RocksDB's status prefix and the OS error text.
 fn classify(text: &str) -> Kind {
     if text.contains(DISK_FULL) || text.contains("Disk quota exceeded") {
         return Kind::StorageFull;
     }
-    // A file that RocksDB knows of and does not find was taken away behind its back.
+    // A missing file was removed externally.
     if text.starts_with("Corruption") || text.contains("No such file or directory") {
         return Kind::Corruption;
     }
@@ -147,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_have_kinds() {
+    fn errors_are_classified_by_text() {
         let full = "IO error: No space left on device: While appending to file: /d/000012.sst";
         assert_eq!(classify(full), Kind::StorageFull);
         assert_eq!(classify("IO error: While fsync: /d/1: Disk quota exceeded"), Kind::StorageFull);
@@ -164,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_full_disk_and_a_stall_pass() {
+    fn only_a_full_disk_and_a_stall_are_transient() {
         let full = "IO error: No space left on device: While appending to file: /d/000012.sst";
         let stall = "Result incomplete: Write stall";
         assert_eq!(classify_write(full).0, Kind::StorageFull);
@@ -175,11 +171,11 @@ mod tests {
             ("IO error: No such file or directory: While open: /d/1.sst", Kind::Corruption),
             ("Corruption: block checksum mismatch", Kind::Corruption),
         ] {
-            assert!(is_final(text), "{text}");
+            assert!(is_fatal(text), "{text}");
             assert_eq!(classify_write(text).0, kind, "{text}");
         }
         for text in [full, stall, "Shutdown in progress: ", "Invalid argument: x"] {
-            assert!(!is_final(text), "{text}");
+            assert!(!is_fatal(text), "{text}");
         }
     }
 
@@ -197,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_locked_directory_says_by_whom() {
+    fn a_locked_directory_is_reported_as_in_use() {
         let (kind, message) =
             classify_open("IO error: While lock file: /d/LOCK: Resource temporarily unavailable");
         assert_eq!(kind, Kind::InvalidArgument);

@@ -8,32 +8,38 @@ use std::sync::Arc;
 use rocksdb::{Options, SstFileWriter};
 
 use super::{error, options, view};
-use crate::engine::run::{Stretch, Walk};
+use crate::engine::run::{Chunk, Chunks};
 use crate::engine::{Content, Ranges, Run, View};
 use crate::types::Result;
 
-/// How large a file may grow before the next one is begun.
+/// The size at which a new file is started.
 const FILE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Makes one file for each call of `next`. Ends after an error.
 pub(super) struct FileRuns {
-    walk: Peekable<Walk>,
+    chunks: Peekable<Chunks>,
     options: Options,
     dir: PathBuf,
-    made: u64,
+    file_count: u64,
     failed: bool,
 }
 
 impl FileRuns {
     pub(super) fn new(view: Arc<dyn View>, ranges: Ranges, dir: &Path) -> FileRuns {
-        let walk = Walk::new(view, ranges, view::COPY_BYTES).peekable();
-        FileRuns { walk, options: options::of_runs(), dir: dir.to_owned(), made: 0, failed: false }
+        let chunks = Chunks::new(view, ranges, view::COPY_BYTES).peekable();
+        FileRuns {
+            chunks,
+            options: options::for_runs(),
+            dir: dir.to_owned(),
+            file_count: 0,
+            failed: false,
+        }
     }
 
-    fn make(&mut self, first: &Stretch) -> Result<Run> {
-        self.made += 1;
-        let path = self.dir.join(format!("run-{:06}.sst", self.made));
-        // Never written over: what is there may be a file of a database too, under another name.
+    fn write_run(&mut self, first: &Chunk) -> Result<Run> {
+        self.file_count += 1;
+        let path = self.dir.join(format!("run-{:06}.sst", self.file_count));
+        // Never overwrite: an existing file may be hard-linked into a database.
         super::remove_file(&path)?;
         let run = self.fill(first, &path);
         if run.is_err()
@@ -44,15 +50,15 @@ impl FileRuns {
         run
     }
 
-    fn fill(&mut self, first: &Stretch, path: &Path) -> Result<Run> {
+    fn fill(&mut self, first: &Chunk, path: &Path) -> Result<Run> {
         let mut writer = SstFileWriter::create(&self.options);
         writer.open(path).map_err(error::on_export)?;
         put(&mut writer, first)?;
         while writer.file_size() < FILE_BYTES {
             // Up to the end of the range; an error is left for the next call.
-            let goes_on =
-                |next: &Result<Stretch>| next.as_ref().is_ok_and(|next| next.range == first.range);
-            let Some(next) = self.walk.next_if(goes_on) else { break };
+            let same_range =
+                |next: &Result<Chunk>| next.as_ref().is_ok_and(|next| next.range == first.range);
+            let Some(next) = self.chunks.next_if(same_range) else { break };
             put(&mut writer, &next?)?;
         }
         writer.finish().map_err(error::on_export)?;
@@ -61,8 +67,8 @@ impl FileRuns {
     }
 }
 
-fn put(writer: &mut SstFileWriter<'_>, stretch: &Stretch) -> Result<()> {
-    for (key, value) in &stretch.pairs {
+fn put(writer: &mut SstFileWriter<'_>, chunk: &Chunk) -> Result<()> {
+    for (key, value) in &chunk.pairs {
         writer.put(key, value).map_err(error::on_export)?;
     }
     Ok(())
@@ -75,7 +81,7 @@ impl Iterator for FileRuns {
         if self.failed {
             return None;
         }
-        let run = self.walk.next()?.and_then(|first| self.make(&first));
+        let run = self.chunks.next()?.and_then(|first| self.write_run(&first));
         self.failed = run.is_err();
         Some(run)
     }

@@ -18,19 +18,19 @@ use std::sync::atomic::Ordering;
 use rocksdb::{ColumnFamily, IngestExternalFileOptions, LiveFile, ReadOptions};
 
 use super::{Rocks, RocksEngine, backlog, error, handle, options, view};
-use crate::engine::run::{Inspection, Span, disjoint};
-use crate::engine::{Batch, Content, Engine, Family, Part, Run, erasure};
+use crate::engine::run::{RunValidator, Span, check_disjoint};
+use crate::engine::{Batch, Content, Engine, Family, FamilyRange, Run, range_deletes};
 use crate::types::{Error, Kind, Result};
 
-/// The folder, inside the directory of the database.
+/// The working directory, inside the database directory.
 const FOLDER: &str = "import";
 
-/// With so many tables in level 0 the next file waits: well below where writers are slowed down,
-/// because a file is as large as many tables, and keeps compaction busy for as long.
-const ROOM: u64 = backlog::SLOWDOWN / 2;
+/// Ingestion waits at this many tables in level 0. That is well below the slowdown threshold, because one file
+/// takes as long to compact as many flushed tables.
+const MAX_LEVEL_0_TABLES: u64 = backlog::SLOWDOWN / 2;
 
-/// Removes what a crash left of imports. The directory of the database must be locked.
-pub(super) fn remove_remains(dir: &Path) -> Result<()> {
+/// Removes the files of interrupted imports. The database directory must be locked.
+pub(super) fn remove_leftovers(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir.join(FOLDER)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(Error::from(error).with("folder", dir.join(FOLDER).display()))
@@ -42,44 +42,44 @@ pub(super) fn remove_remains(dir: &Path) -> Result<()> {
 /// As [`Engine::import_after`].
 pub(super) fn import(
     engine: &RocksEngine,
-    ranges: &[Part],
+    ranges: &[FamilyRange],
     runs: &[Run],
     last: &Batch,
-    sound: &dyn Fn() -> Result<()>,
+    on_validated: &dyn Fn() -> Result<()>,
 ) -> Result<()> {
-    let place = Place::new(engine)?;
-    let links = runs.iter().enumerate().map(|(number, run)| place.link(number, run));
+    let import_dir = ImportDir::new(engine)?;
+    let links = runs.iter().enumerate().map(|(number, run)| import_dir.link(number, run));
     let links = links.collect::<Result<Vec<_>>>()?;
-    inspect(&place, ranges, &links)?;
-    sound()?;
+    validate_all(&import_dir, ranges, &links)?;
+    on_validated()?;
     clear(engine, ranges)?;
     for link in &links {
-        add(engine, link.run.family, &link.path).map_err(|error| link.name(error))?;
+        add(engine, link.run.family, &link.path).map_err(|error| link.annotate(error))?;
     }
     write(engine, last)
 }
 
 /// Moves a valid file into the database, once level 0 has capacity.
 pub(super) fn add(engine: &RocksEngine, family: Family, path: &Path) -> Result<()> {
-    backlog::wait(engine, ROOM)?;
+    backlog::wait(engine, MAX_LEVEL_0_TABLES)?;
     let handle = handle(&engine.database, family)?;
     ingest(&engine.database, handle, path).map_err(error::on_ingestion)
 }
 
-/// A folder for one import, which goes with it.
-pub(super) struct Place {
+/// The working directory of one import, removed on drop.
+pub(super) struct ImportDir {
     pub(super) folder: PathBuf,
 }
 
-impl Place {
-    pub(super) fn new(engine: &RocksEngine) -> Result<Place> {
+impl ImportDir {
+    pub(super) fn new(engine: &RocksEngine) -> Result<ImportDir> {
         let number = engine.imports.fetch_add(1, Ordering::Relaxed);
         let folder = engine.database.path().join(FOLDER).join(number.to_string());
         fs::create_dir_all(&folder)?;
-        Ok(Place { folder })
+        Ok(ImportDir { folder })
     }
 
-    /// Gives the file of a run a name here, or copies it if it cannot be linked.
+    /// Hard-links a run's file into this directory, or else copies it.
     fn link<'a>(&self, number: usize, run: &'a Run) -> Result<Link<'a>> {
         let link = Link { run, path: self.folder.join(format!("{number}.sst")) };
         let Content::File { path, bytes } = &run.content else {
@@ -95,14 +95,14 @@ impl Place {
         if found != Some(*bytes) {
             let error =
                 Error::new(Kind::Corruption, "snapshot file is missing or has the wrong size");
-            return Err(link.name(error.with("bytes", bytes)));
+            return Err(link.annotate(error.with("bytes", bytes)));
         }
-        link_or_copy(path, &link.path).map_err(|error| link.name(error.into()))?;
+        link_or_copy(path, &link.path).map_err(|error| link.annotate(error.into()))?;
         Ok(link)
     }
 }
 
-impl Drop for Place {
+impl Drop for ImportDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.folder) {
             let folder = self.folder.display();
@@ -111,14 +111,14 @@ impl Drop for Place {
     }
 }
 
-/// A run, and a name of our own for its file. RocksDB takes the name away when it has the file.
+/// A run and a private hard link to its file. RocksDB removes the link on ingestion.
 struct Link<'a> {
     run: &'a Run,
     path: PathBuf,
 }
 
 impl Link<'_> {
-    fn name(&self, error: Error) -> Error {
+    fn annotate(&self, error: Error) -> Error {
         match &self.run.content {
             Content::File { path, .. } => error.with("file", path.display()),
             Content::Memory(_) => error,
@@ -126,26 +126,26 @@ impl Link<'_> {
     }
 }
 
-/// Reads all runs from end to end. Refuses those that are not as they should be.
-fn inspect(place: &Place, ranges: &[Part], links: &[Link<'_>]) -> Result<()> {
-    let dir = place.folder.join("inspection");
-    let (options, families) = options::of_inspection();
+/// Reads all runs completely and rejects invalid ones.
+fn validate_all(import_dir: &ImportDir, ranges: &[FamilyRange], links: &[Link<'_>]) -> Result<()> {
+    let dir = import_dir.folder.join("inspection");
+    let (options, families) = options::for_validation();
     let database = Rocks::open_cf_descriptors(&options, &dir, families)
         .map_err(|error| error::on_open(error, &dir))?;
     let mut spans = Vec::with_capacity(links.len());
     for link in links {
-        spans.push(look(&database, link, ranges).map_err(|error| link.name(error))?);
+        spans.push(validate(&database, link, ranges).map_err(|error| link.annotate(error))?);
     }
-    disjoint(spans)
+    check_disjoint(spans)
 }
 
-fn look(database: &Rocks, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
-    let before = database.live_files().map_err(error::on_inspection)?;
+fn validate(database: &Rocks, link: &Link<'_>, ranges: &[FamilyRange]) -> Result<Span> {
+    let before = database.live_files().map_err(error::on_validation)?;
     let second = link.path.with_extension("inspected");
     link_or_copy(&link.path, &second)?;
     let handle = handle(database, link.run.family)?;
-    ingest(database, handle, &second).map_err(error::on_inspection)?;
-    let after = database.live_files().map_err(error::on_inspection)?;
+    ingest(database, handle, &second).map_err(error::on_validation)?;
+    let after = database.live_files().map_err(error::on_validation)?;
     let new = |file: &&LiveFile| before.iter().all(|known| known.name != file.name);
     let file = after.iter().find(new).ok_or_else(|| Error::internal("ingested file not found"))?;
 
@@ -157,36 +157,36 @@ fn look(database: &Rocks, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     options.set_iterate_lower_bound(first.as_slice());
     options.set_iterate_upper_bound([last.as_slice(), &[0]].concat());
     let mut pairs = database.raw_iterator_cf_opt(handle, options);
-    let mut inspection = Inspection::new(link.run.family, ranges);
+    let mut validator = RunValidator::new(link.run.family, ranges);
     let mut seen = 0;
     pairs.seek_to_first();
     while let Some(key) = pairs.key() {
-        inspection.key(key)?;
+        validator.check_key(key)?;
         seen += 1;
         pairs.next();
     }
-    pairs.status().map_err(error::on_inspection)?;
-    // Deletions, for one, are not seen, and keys of a run that this one overlaps are seen too.
+    pairs.status().map_err(error::on_validation)?;
+    // The counts differ if the run has deletions or overlaps an earlier run.
     if seen != file.num_entries {
         return Err(Error::new(Kind::Corruption, "sorted run has deletions or overlaps another"));
     }
-    inspection.end()
+    validator.finish()
 }
 
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
-/// Makes a file part of a database, and takes its name away.
+/// Moves a file into a database.
 fn ingest(database: &Rocks, family: &ColumnFamily, path: &Path) -> Result<(), rocksdb::Error> {
     let mut options = IngestExternalFileOptions::default();
     options.set_move_files(true);
     match database.ingest_external_file_cf_opts(family, &options, vec![path]) {
-        // RocksDB copies by itself after `EXDEV` and `ENOTSUP`, but FAT and FUSE answer `EPERM` or `ENOSYS`.
+        // RocksDB copies by itself after `EXDEV` and `ENOTSUP`, but FAT and FUSE return `EPERM` or `ENOSYS`.
         Err(error) if error::is_failed_link(&error) => {
             options.set_move_files(false);
             database.ingest_external_file_cf_opts(family, &options, vec![path])?;
-            // Otherwise it goes with its folder.
+            // On failure, the file is removed with its directory.
             drop(fs::remove_file(path));
             Ok(())
         }
@@ -194,10 +194,9 @@ fn ingest(database: &Rocks, family: &ColumnFamily, path: &Path) -> Result<(), ro
     }
 }
 
-/// Deletes what is in the ranges, and gets it out of memory: RocksDB would flush what a file overlaps
-/// while it keeps all writers waiting.
-fn clear(engine: &RocksEngine, ranges: &[Part]) -> Result<()> {
-    let batch = erasure(engine.view()?.as_ref(), ranges);
+/// Deletes the ranges and flushes. Otherwise ingestion would flush overlapping memtables while blocking all writers.
+fn clear(engine: &RocksEngine, ranges: &[FamilyRange]) -> Result<()> {
+    let batch = range_deletes(engine.view()?.as_ref(), ranges);
     if batch.is_empty() {
         return Ok(());
     }
@@ -205,7 +204,7 @@ fn clear(engine: &RocksEngine, ranges: &[Part]) -> Result<()> {
     engine.flush()
 }
 
-/// Writes as soon as writers are let in.
+/// Writes, waiting out any stall.
 fn write(engine: &RocksEngine, batch: &Batch) -> Result<()> {
     loop {
         match engine.write(batch) {

@@ -15,6 +15,9 @@
 //! [`Engine::failure`]); `disk` reopens or salvages the database. `reclaim` frees the space of deleted keys,
 //! and `small_files` merges the files that short runs leave.
 //!
+//! Operations that create files first check that the directory was not removed, moved or replaced
+//! ([`Engine::check_in_place`]).
+//!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
 //! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only. `threads` prepares RocksDB for a fork.
@@ -47,7 +50,7 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
-pub use disk::{DiskEngine, forget_damaged};
+pub use disk::{DiskEngine, remove_corrupt_database};
 pub use options::RocksOptions;
 pub use stopped::{Files, StoppedEngine};
 
@@ -56,12 +59,16 @@ use self::error::Failure;
 use self::reclaim::Reclaim;
 use self::threads::InUse;
 use self::view::RocksView;
-use super::{Batch, Content, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
+use super::{
+    Batch, Content, Engine, Family, FamilyRange, Operation, Ranges, Run, RunWriter, Runs, View,
+};
 use crate::types::os::{PinnedPath, create_private_dir};
 use crate::types::{Error, Kind, Result};
 
-/// The column families are made when the database is opened and never change, which is all that
-/// "single threaded" is about: reads and writes are safe from any thread.
+// Released name.
+pub use self::remove_corrupt_database as forget_damaged;
+
+/// `SingleThreaded` only means that the column families are fixed at open. Reads and writes are thread-safe.
 type Rocks = DBWithThreadMode<SingleThreaded>;
 
 /// An open database. The fields are dropped in this order.
@@ -95,13 +102,12 @@ pub struct RocksEngine {
 }
 
 impl RocksEngine {
-    /// Opens the engine in a directory, which is made if it does not exist; the directories above it
-    /// must. What it holds is what was there at the last flush before a crash, or at the last close.
+    /// Opens the engine with the state of its last flush or close. Creates the directory, but not its parents.
     ///
     /// # Errors
     /// `InvalidArgument` when the directory is open already, here or in another process, or when an
-    /// option is out of range; `Corruption` when files are damaged or missing; `StorageFull` when the
-    /// disk is full; `Internal` when the directory cannot be made, read or written.
+    /// option is out of range; `Corruption` when files are corrupt or missing; `StorageFull` when the
+    /// disk is full; `Internal` when the directory cannot be created, read or written.
     pub fn open(dir: &Path, options: RocksOptions) -> Result<RocksEngine> {
         options.validate()?;
         prepare(dir).map_err(|error| error.with("directory", dir.display()))?;
@@ -109,11 +115,11 @@ impl RocksEngine {
         let (options, families) = options.build()?;
         let rocks = Rocks::open_cf_descriptors(&options, dir, families)
             .map_err(|error| error::on_open(error, dir))?;
-        import::remove_remains(dir)?;
+        import::remove_leftovers(dir)?;
         small_files::merge(&rocks)?;
         let mut writes = WriteOptions::default();
         writes.disable_wal(true);
-        // Rather than to wait, whoever writes hears that it would have to.
+        // Fail writes instead of stalling them.
         writes.set_no_slowdown(true);
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
@@ -130,14 +136,14 @@ impl RocksEngine {
         })
     }
 
-    /// Writes as far as writers are let in.
+    /// Writes a batch, unless writes are stalled.
     fn put(&self, writes: WriteBatch) -> Result<()> {
         let written = self.database.write_opt(writes, &self.writes);
         let error = match written.map_err(|error| self.failure.on_write(error)) {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
-        if error.kind() == Kind::Overloaded && self.backlog.wants_space(&self.database) {
+        if error.kind() == Kind::Overloaded && self.backlog.is_out_of_space(&self.database) {
             return Err(backlog::no_space());
         }
         Err(error)
@@ -148,8 +154,8 @@ impl RocksEngine {
         self.check_in_place()?;
         let data = handle(&self.database, Family::Data)?;
         let meta = handle(&self.database, Family::Meta)?;
-        // RocksDB would wait where a table more would slow writers down. It looks a moment later than
-        // this does, and another flush or two may have ended until then.
+        // RocksDB blocks a flush if one more table would throttle writers. Leave a margin for one or two other
+        // flushes that finish before it checks.
         backlog::wait(self, stall - 3)?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
@@ -157,28 +163,26 @@ impl RocksEngine {
         flushed.map_err(error::on_write)
     }
 
-    /// Views that somebody holds.
-    fn viewers(&self) -> usize {
+    fn view_count(&self) -> usize {
         Arc::strong_count(&self.database).saturating_sub(1)
     }
 
-    /// How a writer would be answered now.
+    /// Checks whether writes are accepted.
     fn probe(&self) -> Result<()> {
         self.put(WriteBatch::default())
     }
 
-    /// Opens what an engine has left in a directory, without changing anything there.
+    /// Opens a stopped engine's directory without modifying it.
     ///
     /// # Errors
-    /// `Corruption` when there is no state in it, or files are damaged or missing; `Internal` when it
-    /// cannot be read.
+    /// `Corruption` when there is no database, or files are corrupt or missing; `Internal` when reading fails.
     pub fn open_read_only(dir: &Path) -> Result<StoppedEngine> {
         StoppedEngine::open(dir)
     }
 }
 
-/// Makes the directory and makes its name durable. Refuses one that has lost the file which says
-/// what the others are: RocksDB would take it for a new one, and delete them.
+/// Creates the directory durably. Rejects one with tables but no `CURRENT`: RocksDB would treat it as new and
+/// delete them.
 fn prepare(dir: &Path) -> Result<()> {
     if !dir.try_exists()? {
         create_private_dir(dir)?;
@@ -201,7 +205,7 @@ fn prepare(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes a file, if it is there.
+/// Removes a file if it exists.
 fn remove_file(path: &Path) -> Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -220,7 +224,7 @@ impl fmt::Debug for RocksEngine {
 impl Drop for RocksEngine {
     fn drop(&mut self) {
         if let Err(error) = self.flush() {
-            // Nothing is lost: the Raft log still has what is not flushed.
+            // Nothing is lost: the Raft log still has the unflushed writes.
             let directory = self.database.path().display();
             tracing::warn!(%error, %directory, "cannot flush the storage engine on close");
         }
@@ -291,16 +295,17 @@ impl Engine for RocksEngine {
         }
         self.put(writes)?;
         if deletes {
-            self.reclaim.note_deletes();
+            self.reclaim.record_deletes();
         }
         Ok(())
     }
 
     fn failure(&self) -> Option<Error> {
-        // What is final is remembered there; what is not is of no account here.
+        // The probe records a fatal error. Transient errors are ignored.
         self.probe().err().and_then(|_| self.failure.get()).or_else(|| self.reclaim.failure())
     }
 
+    /// If the directory was removed, moved or replaced, fails and stops RocksDB's background work and file deletions.
     fn check_in_place(&self) -> Result<()> {
         let current = self.database.path().join("CURRENT");
         let checked = match current.try_exists() {
@@ -319,7 +324,7 @@ impl Engine for RocksEngine {
     }
 
     fn flush(&self) -> Result<()> {
-        self.flush_below(backlog::STALL)
+        self.flush_below(options::STALL)
     }
 
     fn unflushed_bytes(&self) -> u64 {
@@ -330,13 +335,13 @@ impl Engine for RocksEngine {
         [Family::Data, Family::Meta].into_iter().filter_map(size).sum()
     }
 
-    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
-        self.reclaim.run(self, wanted)
+    fn reclaim(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
+        self.reclaim.run(self, keep_going)
     }
 
-    fn compact(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
+    fn compact(&self, keep_going: &dyn Fn() -> bool) -> Result<()> {
         self.flush()?;
-        reclaim::compact_all(self, wanted)
+        reclaim::compact_all(self, keep_going)
     }
 
     fn wants_flush(&self) -> bool {
@@ -347,17 +352,16 @@ impl Engine for RocksEngine {
         Box::new(export::FileRuns::new(view, ranges, dir))
     }
 
-    /// Writers of other keys wait while a file is entered, which takes one sync of the disk for each
-    /// of them. Files are linked, or copied if they lie in another file system.
+    /// Ingesting a file blocks all writers for one disk sync. Files are linked, or copied across file systems.
     fn import_after(
         &self,
-        ranges: &[Part],
+        ranges: &[FamilyRange],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
         self.check_in_place()?;
-        import::import(self, ranges, runs, last, sound)
+        import::import(self, ranges, runs, last, on_validated)
     }
 
     fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
@@ -373,7 +377,7 @@ impl Engine for RocksEngine {
         import::add(self, run.family, path)
     }
 
-    /// Counts files as they lie on disk, compressed, and not what has not been flushed yet.
+    /// The compressed size on disk, excluding unflushed writes.
     fn approximate_bytes(&self, family: Family, range: Range<Vec<u8>>) -> Result<u64> {
         if range.start >= range.end {
             return Ok(0);

@@ -1,4 +1,3 @@
-use std::cell::Cell;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -6,13 +5,10 @@ use std::time::{Duration, Instant};
 use tempfile::{TempDir, tempdir};
 
 use super::*;
-use crate::engine::Measure;
-use crate::engine::testing::conformance;
+use crate::engine::PageLimits;
+use crate::engine::testing::{self, TIMEOUT, conformance, put};
 
-/// How long a test waits for what must happen.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-
-fn small() -> RocksOptions {
+pub(super) fn small() -> RocksOptions {
     RocksOptions { memory_limit: 2 * 1024 * 1024, ..RocksOptions::default() }
 }
 
@@ -20,7 +16,24 @@ pub(super) fn open(dir: &Path) -> RocksEngine {
     RocksEngine::open(dir, small()).unwrap()
 }
 
-/// The same number under the same key in both families, and a payload that fills only one.
+pub(super) fn open_with_memory(dir: &Path, memory_limit: usize) -> RocksEngine {
+    RocksEngine::open(dir, RocksOptions { memory_limit, ..RocksOptions::default() }).unwrap()
+}
+
+/// A temporary directory, and a path in it for a database.
+pub(super) fn state_dir() -> (TempDir, PathBuf) {
+    let root = tempdir().unwrap();
+    let dir = root.path().join("state");
+    (root, dir)
+}
+
+#[track_caller]
+pub(super) fn assert_corruption<T>(result: Result<T>) {
+    let error = result.map(drop).unwrap_err();
+    assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
+}
+
+/// Writes the key `number` to both families, with a value of `payload` bytes in `Data` and an empty one in `Meta`.
 pub(super) fn write_both(engine: &RocksEngine, number: u32, payload: usize) {
     let mut batch = Batch::new();
     let key = number.to_be_bytes().to_vec();
@@ -29,24 +42,19 @@ pub(super) fn write_both(engine: &RocksEngine, number: u32, payload: usize) {
     write(engine, &batch);
 }
 
-/// Writes a batch, as often as it is refused because the disk has to catch up.
+/// Writes a batch, retrying on `Overloaded`.
 pub(super) fn write(engine: &RocksEngine, batch: &Batch) {
     let since = Instant::now();
     while let Err(error) = engine.write(batch) {
         assert_eq!(error.kind(), Kind::Overloaded, "{error:?}");
-        assert!(since.elapsed() < PATIENCE, "still refused: {error}");
+        assert!(since.elapsed() < TIMEOUT, "still refused: {error}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 /// Bytes that do not compress.
 pub(super) fn noise(seed: u32, bytes: usize) -> Vec<u8> {
-    let mut state = u64::from(seed) + 1;
-    let next = || {
-        state = state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(1);
-        state.to_be_bytes()[0]
-    };
-    std::iter::repeat_with(next).take(bytes).collect()
+    testing::noise(u64::from(seed) + 1, bytes)
 }
 
 /// The numbers found in a family.
@@ -56,8 +64,8 @@ pub(super) fn numbers(engine: &RocksEngine, family: Family) -> Vec<u32> {
     pairs.iter().map(|(key, _)| u32::from_be_bytes(key.as_ref().try_into().unwrap())).collect()
 }
 
-/// What a power loss would leave: the files as they are now, next to the open ones.
-fn crash_image(dir: &Path, name: &str) -> PathBuf {
+/// Copies the current files to a sibling directory, to simulate a power loss.
+pub(super) fn crash_image(dir: &Path, name: &str) -> PathBuf {
     let image = dir.with_file_name(name);
     fs::create_dir(&image).unwrap();
     for entry in fs::read_dir(dir).unwrap() {
@@ -67,7 +75,7 @@ fn crash_image(dir: &Path, name: &str) -> PathBuf {
     image
 }
 
-fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+pub(super) fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -75,10 +83,19 @@ fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Vec<PathBuf> {
         .collect()
 }
 
-/// A closed directory with something flushed in both families.
+pub(super) fn tables(dir: &Path) -> Vec<PathBuf> {
+    files(dir, |name| name.ends_with(".sst"))
+}
+
+pub(super) fn flip_bits(path: &Path, at: usize, mask: u8) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[at] ^= mask;
+    fs::write(path, bytes).unwrap();
+}
+
+/// The directory of a closed engine with flushed data in both families.
 fn closed() -> (TempDir, PathBuf) {
-    let root = tempdir().unwrap();
-    let dir = root.path().join("state");
+    let (root, dir) = state_dir();
     let engine = open(&dir);
     for number in 0..100 {
         write_both(&engine, number, 100);
@@ -88,17 +105,12 @@ fn closed() -> (TempDir, PathBuf) {
 }
 
 #[test]
-fn rocks_is_an_engine() {
-    let root = tempdir().unwrap();
-    let opened = Cell::new(0);
-    conformance::suite(|| {
-        opened.set(opened.get() + 1);
-        Arc::new(open(&root.path().join(opened.get().to_string())))
-    });
+fn passes_the_conformance_suite() {
+    conformance::suite_on_disk(|dir| Arc::new(open(dir)));
 }
 
 #[test]
-fn what_is_not_flushed_is_not_persisted() {
+fn unflushed_writes_are_not_persisted() {
     let root = tempdir().unwrap();
     let engine = open(&root.path().join("state"));
     let key = 1_u32.to_be_bytes();
@@ -129,9 +141,8 @@ fn a_close_keeps_everything() {
 }
 
 #[test]
-fn a_crash_keeps_what_was_flushed() {
-    let root = tempdir().unwrap();
-    let dir = root.path().join("state");
+fn a_crash_keeps_flushed_writes() {
+    let (_root, dir) = state_dir();
     let engine = open(&dir);
     for number in 0..50 {
         write_both(&engine, number, 100);
@@ -146,12 +157,10 @@ fn a_crash_keeps_what_was_flushed() {
     assert_eq!(numbers(&engine, Family::Meta).len(), 80);
 }
 
-/// Tables are flushed without being asked when one family's is full. The other family's must go with
-/// it, or a crash would leave values without the records that explain them.
+/// A full memtable must flush both families, or a crash would leave values without their metadata.
 #[test]
 fn a_crash_keeps_the_families_together() {
-    let root = tempdir().unwrap();
-    let dir = root.path().join("state");
+    let (_root, dir) = state_dir();
     let engine = open(&dir);
     let mut last = 0;
     for round in 0..5 {
@@ -159,8 +168,8 @@ fn a_crash_keeps_the_families_together() {
             write_both(&engine, last, 1_000);
             last += 1;
         }
-        // Files must not come and go while they are copied. A write has full tables flushed before it
-        // goes into a new one, so the last one stays in memory, for the crash to take away.
+        // The files must not change during the copy. A write triggers the flush of full memtables before it is
+        // applied, so the last write stays in memory and is lost in the crash.
         engine.database.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
         let image = open(&crash_image(&dir, &format!("image {round}")));
         let data = numbers(&image, Family::Data);
@@ -177,8 +186,7 @@ fn a_crash_keeps_the_families_together() {
 
 #[test]
 fn a_directory_has_one_owner() {
-    let root = tempdir().unwrap();
-    let dir = root.path().join("state");
+    let (_root, dir) = state_dir();
     let engine = open(&dir);
     let error = RocksEngine::open(&dir, small()).unwrap_err();
     assert_eq!(error.kind(), Kind::InvalidArgument, "{error:?}");
@@ -193,9 +201,8 @@ fn a_directory_has_one_owner() {
 }
 
 #[test]
-fn options_have_ranges() {
-    let root = tempdir().unwrap();
-    let dir = root.path().join("state");
+fn options_out_of_range_are_rejected() {
+    let (_root, dir) = state_dir();
     for options in [
         RocksOptions { memory_limit: 1024, ..small() },
         RocksOptions { max_open_files: 0, ..small() },
@@ -209,7 +216,7 @@ fn options_have_ranges() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_named() {
+fn a_creation_error_names_the_directory() {
     let root = tempdir().unwrap();
     let dir = root.path().join("missing").join("state");
     let error = RocksEngine::open(&dir, small()).unwrap_err();
@@ -217,16 +224,12 @@ fn a_directory_that_cannot_be_made_is_named() {
 }
 
 #[test]
-fn a_damaged_manifest_is_corruption() {
+fn an_invalid_manifest_is_corruption() {
     let (_root, dir) = closed();
     for path in files(&dir, |name| name.starts_with("MANIFEST")) {
-        let mut bytes = fs::read(&path).unwrap();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= 0xFF;
-        fs::write(&path, bytes).unwrap();
+        flip_bits(&path, path.metadata().unwrap().len() as usize / 2, 0xFF);
     }
-    let error = RocksEngine::open(&dir, small()).unwrap_err();
-    assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
+    assert_corruption(RocksEngine::open(&dir, small()));
 }
 
 #[test]
@@ -235,12 +238,11 @@ fn a_missing_manifest_is_corruption() {
     files(&dir, |name| name.starts_with("MANIFEST")).iter().for_each(|path| {
         fs::remove_file(path).unwrap();
     });
-    let error = RocksEngine::open(&dir, small()).unwrap_err();
-    assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
+    assert_corruption(RocksEngine::open(&dir, small()));
 }
 
 #[test]
-fn a_damaged_current_is_corruption() {
+fn an_invalid_current_file_is_corruption() {
     for content in ["", "nonsense", "MANIFEST-999999\n"] {
         let (_root, dir) = closed();
         fs::write(dir.join("CURRENT"), content).unwrap();
@@ -250,37 +252,29 @@ fn a_damaged_current_is_corruption() {
 }
 
 #[test]
-fn a_missing_current_does_not_found_a_new_database() {
+fn a_missing_current_file_does_not_create_a_new_database() {
     let (_root, dir) = closed();
     fs::remove_file(dir.join("CURRENT")).unwrap();
-    let error = RocksEngine::open(&dir, small()).unwrap_err();
-    assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
-    assert!(!files(&dir, |name| name.ends_with(".sst")).is_empty(), "the data was deleted");
+    assert_corruption(RocksEngine::open(&dir, small()));
+    assert!(!tables(&dir).is_empty(), "the data was deleted");
 }
 
 #[test]
 fn a_missing_table_is_corruption() {
     let (_root, dir) = closed();
-    fs::remove_file(files(&dir, |name| name.ends_with(".sst")).first().unwrap()).unwrap();
-    let error = RocksEngine::open(&dir, small()).unwrap_err();
-    assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
+    fs::remove_file(&tables(&dir)[0]).unwrap();
+    assert_corruption(RocksEngine::open(&dir, small()));
 }
 
 #[test]
 fn a_flipped_byte_in_a_table_is_found_when_read() {
     let (_root, dir) = closed();
-    for path in files(&dir, |name| name.ends_with(".sst")) {
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[10] ^= 0xFF;
-        fs::write(&path, bytes).unwrap();
-    }
+    tables(&dir).iter().for_each(|path| flip_bits(path, 10, 0xFF));
     let engine = open(&dir);
     let view = engine.view().unwrap();
     for family in [Family::Data, Family::Meta] {
-        let error = engine.get(family, &1_u32.to_be_bytes()).unwrap_err();
-        assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
-        let error = view.scan(family, vec![]..vec![0xFF; 5], false, 10, 1_000).unwrap_err();
-        assert_eq!(error.kind(), Kind::Corruption, "{error:?}");
+        assert_corruption(engine.get(family, &1_u32.to_be_bytes()));
+        assert_corruption(view.scan(family, vec![]..vec![0xFF; 5], false, 10, 1_000));
     }
 }
 
@@ -293,19 +287,18 @@ fn property(engine: &RocksEngine, family: Family, name: &str) -> u64 {
 fn memory_stays_within_its_limit() {
     let root = tempdir().unwrap();
     let limit = 16 * 1024 * 1024;
-    let options = RocksOptions { memory_limit: limit as usize, ..RocksOptions::default() };
-    let engine = RocksEngine::open(&root.path().join("state"), options).unwrap();
-    let mut most = 0;
-    let mut look = || {
+    let engine = open_with_memory(&root.path().join("state"), limit as usize);
+    let mut max = 0;
+    let mut check_memory = || {
         let tables = [Family::Data, Family::Meta]
             .map(|family| property(&engine, family, "rocksdb.cur-size-all-mem-tables"));
         assert!(tables.iter().sum::<u64>() <= limit / 2, "tables: {tables:?}");
         // Counts the tables too, and indexes and filters.
         let cached = property(&engine, Family::Data, "rocksdb.block-cache-usage");
         assert!(cached <= limit + limit / 20, "cached: {cached}");
-        // What stands outside.
+        // Memory outside the block cache.
         assert!(property(&engine, Family::Data, "rocksdb.estimate-table-readers-mem") < limit / 20);
-        most = cached.max(most);
+        max = cached.max(max);
     };
     let pairs = 400_u32;
     for number in 0..pairs {
@@ -316,7 +309,7 @@ fn memory_stays_within_its_limit() {
             batch.put(Family::Meta, key, noise(number, 100));
         }
         write(&engine, &batch);
-        look();
+        check_memory();
     }
     for number in (0..pairs).chain(0..pairs) {
         let key = [number.to_be_bytes(), 7_u32.to_be_bytes()].concat();
@@ -324,47 +317,45 @@ fn memory_stays_within_its_limit() {
         let view = engine.view().unwrap();
         let range = number.to_be_bytes().to_vec()..(number + 1).to_be_bytes().to_vec();
         assert_eq!(view.scan(Family::Data, range, false, 1_000, 100_000).unwrap().len(), 64);
-        look();
+        check_memory();
     }
-    assert!(most > limit / 2, "the cache was never used: {most}");
+    assert!(max > limit / 2, "the cache was never used: {max}");
 }
 
 /// Writers outrun a disk that takes 1 MiB a second.
 #[test]
-fn a_writer_is_refused_rather_than_made_to_wait() {
+fn writes_are_rejected_instead_of_stalled() {
     let root = tempdir().unwrap();
     let options = RocksOptions { compaction_rate: 1024 * 1024, ..small() };
     let engine = RocksEngine::open(&root.path().join("state"), options).unwrap();
     let mut refused = 0;
     for number in 0..300_u32 {
-        let mut batch = Batch::new();
-        batch.put(Family::Data, number.to_be_bytes(), noise(number, 10_000));
+        let batch = put(number.to_be_bytes(), noise(number, 10_000));
         let since = Instant::now();
         while let Err(error) = engine.write(&batch) {
             assert_eq!(error.kind(), Kind::Overloaded, "{error:?}");
             assert!(error.message().contains("behind on earlier writes"), "{error}");
             let absent = engine.get(Family::Data, &number.to_be_bytes()).unwrap();
-            assert_eq!(absent, None, "refused and written all the same");
+            assert_eq!(absent, None, "a rejected write was applied");
             assert!(engine.failure().is_none());
-            assert!(since.elapsed() < PATIENCE, "still refused: {error}");
+            assert!(since.elapsed() < TIMEOUT, "still refused: {error}");
             refused += 1;
             std::thread::sleep(Duration::from_millis(1));
         }
     }
-    assert!(refused > 0, "the disk was not outrun");
+    assert!(refused > 0, "no write was rejected");
     assert_eq!(numbers(&engine, Family::Data), (0..300).collect::<Vec<_>>());
 }
 
 #[test]
-fn large_batches_are_slowed_down_while_many_tables_wait_to_be_merged() {
+fn large_batches_are_throttled_during_a_compaction_backlog() {
     let root = tempdir().unwrap();
     let engine = open(&root.path().join("state"));
     for family in [Family::Data, Family::Meta] {
         let handle = handle(&engine.database, family).unwrap();
         engine.database.set_options_cf(handle, &[("disable_auto_compactions", "true")]).unwrap();
     }
-    let mut large = Batch::new();
-    large.put(Family::Data, "large", noise(1, 2 * 1024 * 1024));
+    let large = put("large", noise(1, 2 * 1024 * 1024));
     write(&engine, &large);
     write(&engine, &large);
     for number in 0..backlog::SLOWDOWN as u32 {
@@ -378,17 +369,13 @@ fn large_batches_are_slowed_down_while_many_tables_wait_to_be_merged() {
     write_both(&engine, 1, 10);
     let since = Instant::now();
     write(&engine, &large);
-    assert!(since.elapsed() > Duration::from_millis(50), "it came after {:?}", since.elapsed());
+    assert!(since.elapsed() > Duration::from_millis(50), "accepted after {:?}", since.elapsed());
 }
 
 #[test]
-fn damage_that_a_compaction_finds_is_remembered() {
+fn corruption_found_by_compaction_is_fatal() {
     let (_root, dir) = closed();
-    for path in files(&dir, |name| name.ends_with(".sst")) {
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[10] ^= 0xFF;
-        fs::write(&path, bytes).unwrap();
-    }
+    tables(&dir).iter().for_each(|path| flip_bits(path, 10, 0xFF));
     let engine = open(&dir);
     assert!(engine.failure().is_none(), "nothing has read it yet");
     // The fourth file of level 0 is what makes RocksDB compact.
@@ -397,24 +384,37 @@ fn damage_that_a_compaction_finds_is_remembered() {
         if let Some(failure) = engine.failure() {
             break failure;
         }
-        assert!(since.elapsed() < PATIENCE, "no compaction has read the damaged file");
+        assert!(since.elapsed() < TIMEOUT, "no compaction has read the corrupt file");
         let mut batch = Batch::new();
         batch.put(Family::Data, 1_u32.to_be_bytes(), "new");
         batch.put(Family::Meta, 1_u32.to_be_bytes(), "new");
-        // Fails as soon as the compaction has.
+        // The flush fails once the compaction has failed.
         if engine.write(&batch).is_ok() && engine.flush().is_err() {
             assert!(engine.failure().is_some());
         }
     };
     assert_eq!(failure.kind(), Kind::Corruption, "{failure:?}");
     assert!(failure.to_string().contains(".sst"), "names no file: {failure}");
-    let mut batch = Batch::new();
-    batch.put(Family::Data, "after", "");
+    let batch = put("after", "");
     assert_eq!(engine.write(&batch).unwrap_err().kind(), Kind::Corruption);
     assert_eq!(engine.flush().unwrap_err().kind(), Kind::Corruption);
     assert_eq!(engine.get(Family::Data, b"after").unwrap(), None);
     assert_eq!(engine.get(Family::Data, &1_u32.to_be_bytes()).unwrap().unwrap(), "new");
     assert_eq!(engine.failure().unwrap().to_string(), failure.to_string());
+}
+
+/// Writes every `step`th key, or deletes it in step 3, and flushes.
+fn flush_overlapping_file(engine: &RocksEngine, step: u8) {
+    let mut batch = Batch::new();
+    for key in (0..20_000u32).step_by(step.into()).map(u32::to_be_bytes) {
+        if step == 3 {
+            batch.delete(Family::Data, key);
+        } else {
+            batch.put(Family::Data, key, [step; 200]);
+        }
+    }
+    engine.write_waiting(&batch, TIMEOUT).unwrap();
+    engine.flush().unwrap();
 }
 
 #[test]
@@ -423,16 +423,7 @@ fn a_cached_read_misses_or_agrees_with_the_disk() {
     let engine = open(dir.path());
     // Overlapping files, of which an older one may be cached while a newer one is not.
     for step in 1..5u8 {
-        let mut batch = Batch::default();
-        for key in (0..20_000u32).step_by(step.into()).map(u32::to_be_bytes) {
-            if step == 3 {
-                batch.delete(Family::Data, key);
-            } else {
-                batch.put(Family::Data, key, [step; 200]);
-            }
-        }
-        engine.write_waiting(&batch, PATIENCE).unwrap();
-        engine.flush().unwrap();
+        flush_overlapping_file(&engine, step);
         let mut hits = 0;
         for key in (0..5_000u32).map(|nth| (nth * 7919 % 21_000).to_be_bytes()) {
             let cached = engine.get_cached(Family::Data, &key).unwrap();
@@ -449,23 +440,14 @@ fn a_cached_page_misses_or_agrees_with_the_disk() {
     let dir = tempdir().unwrap();
     let engine = open(dir.path());
     for step in 1..5u8 {
-        let mut batch = Batch::default();
-        for number in (0..20_000u32).step_by(step.into()) {
-            if step == 3 {
-                batch.delete(Family::Data, number.to_be_bytes());
-            } else {
-                batch.put(Family::Data, number.to_be_bytes(), [step; 200]);
-            }
-        }
-        engine.write_waiting(&batch, PATIENCE).unwrap();
-        engine.flush().unwrap();
-        let (view, measure, mut hits) = (engine.view().unwrap(), Measure::of(25, 8192), 0);
+        flush_overlapping_file(&engine, step);
+        let (view, limits, mut hits) = (engine.view().unwrap(), PageLimits::of(25, 8192), 0);
         // Each range twice: partly cached at first, then wholly.
         for nth in (0..2_000u32).map(|nth| nth / 2) {
             let (start, reverse) = (nth * 7919 % 21_000, nth % 2 == 0);
             let range = start.to_be_bytes().to_vec()..(start + 40).to_be_bytes().to_vec();
-            let cached = view.page_cached(Family::Data, range.clone(), reverse, measure).unwrap();
-            let stored = view.page(Family::Data, range, reverse, measure).unwrap();
+            let cached = view.page_cached(Family::Data, range.clone(), reverse, limits).unwrap();
+            let stored = view.page(Family::Data, range, reverse, limits).unwrap();
             if let Some(cached) = cached {
                 assert_eq!((cached.items, cached.more), (stored.items, stored.more), "{start}");
                 hits += 1;
@@ -485,10 +467,10 @@ fn a_cached_page_does_not_skip_a_long_run_of_deleted_keys() {
     }
     write(&engine, &batch);
     write_both(&engine, 1_000, 1);
-    let (view, all, measure) = (engine.view().unwrap(), vec![0]..vec![1], Measure::of(5, 8192));
+    let (view, all, limits) = (engine.view().unwrap(), vec![0]..vec![1], PageLimits::of(5, 8192));
     for reverse in [false, true] {
-        assert!(view.page_cached(Family::Data, all.clone(), reverse, measure).unwrap().is_none());
-        assert_eq!(view.page(Family::Data, all.clone(), reverse, measure).unwrap().items.len(), 1);
+        assert!(view.page_cached(Family::Data, all.clone(), reverse, limits).unwrap().is_none());
+        assert_eq!(view.page(Family::Data, all.clone(), reverse, limits).unwrap().items.len(), 1);
     }
 }
 
@@ -506,7 +488,7 @@ fn a_scan_over_many_deleted_keys_leads_to_their_compaction() {
     let from = |start: u32| start.to_be_bytes().to_vec()..vec![0xFF];
     let first = |start| {
         let page =
-            engine.view().unwrap().page(Family::Data, from(start), false, Measure::of(1, 99));
+            engine.view().unwrap().page(Family::Data, from(start), false, PageLimits::of(1, 99));
         assert_eq!(page.unwrap().items[0].key, deleted.to_be_bytes().as_slice());
     };
     first(deleted);
@@ -519,11 +501,11 @@ fn a_scan_over_many_deleted_keys_leads_to_their_compaction() {
     loop {
         first(0);
         let page =
-            engine.view().unwrap().page_cached(Family::Data, from(0), false, Measure::of(1, 99));
+            engine.view().unwrap().page_cached(Family::Data, from(0), false, PageLimits::of(1, 99));
         if page.unwrap().is_some() {
             break;
         }
-        assert!(since.elapsed() < PATIENCE, "the tombstones are still there");
+        assert!(since.elapsed() < TIMEOUT, "the tombstones are still there");
         std::thread::sleep(Duration::from_millis(10));
     }
     assert!(!engine.wants_flush());

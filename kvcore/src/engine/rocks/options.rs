@@ -5,53 +5,54 @@ use rocksdb::{
     DEFAULT_COLUMN_FAMILY_NAME, LogLevel, Options, WriteBufferManager,
 };
 
-use super::backlog::STALL;
 use crate::engine::Family;
-use crate::types::{Error, Kind, Result, limits};
+use crate::types::{Error, Result, limits};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
-/// Tables in memory for each family: one that is written to, and some that wait for the disk. When
-/// all are full, writers are refused.
-const TABLES: usize = 4;
+/// Memtables per family: one active, the rest waiting to be flushed. When all are full, writes are rejected.
+const MEMTABLES: usize = 4;
 
-/// Flushed tables that are merged into what lies below them. Half of them are small ones, from a flush that was
-/// asked for, and a merge of any may write all of the state anew.
-const TABLES_MERGED: i32 = 8;
+/// Tables in level 0 that trigger a compaction. Half of them are small, from explicit flushes, and any compaction
+/// may rewrite the whole state.
+const COMPACTION_TRIGGER: i32 = 8;
+
+/// Tables in level 0 at which RocksDB throttles all writers and blocks flushes. Its throttling assumes small batches:
+/// a large one waits longer on each retry.
+pub(super) const STALL: u64 = 30;
 
 /// A file with this many tombstones, nearly in a row, is compacted at once: scans would have to skip them all.
 pub(super) const TOMBSTONES: usize = 8 * 1024;
 
-/// The cache of a database that is only read from.
-const READING_BYTES: usize = 8 * MIB;
+/// The block cache size of a read-only database.
+const READ_ONLY_CACHE_BYTES: usize = 8 * MIB;
 
-/// Bytes a second that writers may bring when compaction begins to fall behind; RocksDB goes on from
-/// there. Without this it would begin at the rate of compaction, and soon have to stop writers.
-const SLOWED_BYTES: usize = 16 * MIB;
+/// The initial delayed write rate in bytes per second, which RocksDB then adjusts. By default it would start at the
+/// compaction rate, and soon have to stop writers.
+const DELAYED_WRITE_RATE: usize = 16 * MIB;
 
-/// How often what may be written is given out, and that one time in so many a compaction goes before a
-/// flush. Flushes are the smaller part by far, so they never wait long.
+/// The rate limiter's refill period and fairness: a compaction precedes a flush one time in `FAIRNESS`. Flushes
+/// write far less, so they never wait long.
 const REFILL_MICROSECONDS: i64 = 100_000;
 const FAIRNESS: i32 = 10;
 
 /// The crate has no setter for this option. A test checks that RocksDB knows it.
 const COUNT_INDEX: &str = "target_file_size_is_upper_bound=true";
 
-/// What can be chosen about a [`RocksEngine`](super::RocksEngine).
+/// The options of a [`RocksEngine`](super::RocksEngine).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RocksOptions {
-    /// Bytes of memory for cached blocks, with their indexes and filters, and for tables that are not
-    /// flushed yet. A quarter of it can be such tables at worst, and one batch more for each. Blocks that are being
-    /// read are never refused room, so it can be exceeded by a few of them. What compactions work with
-    /// comes on top, some tens of MiB, and what the allocator wastes. At least 1 MiB. Default: 512 MiB.
+    /// Bytes for the block cache, including indexes and filters, and the memtables. Memtables take at most a quarter,
+    /// plus one batch each. Blocks being read may exceed the limit slightly. Compaction buffers (tens of MiB) and
+    /// allocator overhead are not counted. At least 1 MiB. Default: 512 MiB.
     pub memory_limit: usize,
     /// Files held open at once, 16 to 1,000,000. A file holds 64 MiB at most. Default: 512.
     pub max_open_files: u32,
     /// Threads that flush and compact, 2 to 64. RocksDB shares them between all engines of a
     /// process and keeps them until it ends. Default: 2.
     pub background_jobs: u32,
-    /// Bytes a second that flushes and compactions may write together, 1 MiB and more. Flushes go
-    /// first. Default: 256 MiB.
+    /// The combined write rate of flushes and compactions in bytes per second, at least 1 MiB. Flushes have
+    /// priority. Default: 256 MiB.
     pub compaction_rate: u64,
 }
 
@@ -86,13 +87,13 @@ impl RocksOptions {
             ("background_jobs", self.background_jobs.into(), 2, 64),
             ("compaction_rate", self.compaction_rate, MIB as u64, i64::MAX as u64),
         ];
-        for (name, value, least, most) in all {
-            if value < least || value > most {
-                return Err(Error::new(Kind::InvalidArgument, "storage option out of range")
+        for (name, value, min, max) in all {
+            if value < min || value > max {
+                return Err(Error::invalid_argument("storage option out of range")
                     .with("option", name)
                     .with("value", value)
-                    .with("least", least)
-                    .with("most", most));
+                    .with("least", min)
+                    .with("most", max));
             }
         }
         Ok(())
@@ -106,8 +107,8 @@ impl RocksOptions {
     pub(super) fn build(&self) -> Result<(Options, Vec<ColumnFamilyDescriptor>)> {
         let cache = Cache::new_lru_cache(self.memory_limit);
         let mut database = self.database()?;
-        // Unflushed tables count as cached blocks, so that the two share the limit. It does not stall
-        // writers: should flushing fail they would wait for ever; the number of tables bounds them.
+        // Memtables are charged to the block cache, so both share the limit. Stalling is off, because writers would
+        // wait forever after a failed flush; the memtable count bounds them instead.
         database.set_write_buffer_manager(
             &WriteBufferManager::new_write_buffer_manager_with_cache(
                 self.memory_limit / 4,
@@ -116,23 +117,22 @@ impl RocksOptions {
             ),
         );
         // Two families of four tables make a quarter of the limit at worst.
-        let table_bytes = self.memory_limit / (8 * TABLES);
+        let table_bytes = self.memory_limit / (8 * MEMTABLES);
         Ok((database, families(table_bytes, &cache, |_| ())))
     }
 
     fn database(&self) -> Result<Options> {
-        // Options of which the crate knows no other way to set them; before all others, because those
-        // are not kept alive across it.
+        // Options without a setter in the crate. They go first: parsing does not keep earlier options' objects alive.
         let others = format!(
-            // The engine flushes before it closes; RocksDB would wait where the engine gives up.
-            "delayed_write_rate={SLOWED_BYTES};avoid_flush_during_shutdown=true"
+            // The engine flushes on close with a timeout; RocksDB's own flush has none.
+            "delayed_write_rate={DELAYED_WRITE_RATE};avoid_flush_during_shutdown=true"
         );
-        let mut options = quiet()
+        let mut options = base_options()
             .get_options_from_string(others)
             .map_err(|error| Error::internal("invalid RocksDB options").because(error))?;
         options.create_if_missing(true);
         options.create_missing_column_families(true);
-        // Both families are flushed as one step, so that a crash cannot part them.
+        // Keeps the families consistent after a crash.
         options.set_atomic_flush(true);
         options.set_max_open_files(clamp(self.max_open_files));
         options.set_max_background_jobs(clamp(self.background_jobs));
@@ -143,41 +143,41 @@ impl RocksOptions {
         );
         // Written files reach the disk steadily rather than in one burst that delays the Raft log.
         options.set_bytes_per_sync(MIB as u64);
-        // Old files are deleted by a background thread, not by whoever drops the last view.
+        // Old files are deleted by a background thread, not by the thread that drops the last view.
         options.set_avoid_unnecessary_blocking_io(true);
         Ok(options)
     }
 }
 
-/// For the files of runs, which become files of a database.
-pub(super) fn of_runs() -> Options {
-    let mut files = files();
-    files.disable_cache();
-    family_of(MIB, &files)
+/// Options for SST files that will be ingested.
+pub(super) fn for_runs() -> Options {
+    let mut table_options = table_options();
+    table_options.disable_cache();
+    family_options(MIB, &table_options)
 }
 
-/// For a database that is read once and thrown away.
-pub(super) fn of_inspection() -> (Options, Vec<ColumnFamilyDescriptor>) {
-    let (mut database, families) = of_stopped();
+/// Options for the temporary database that validates runs.
+pub(super) fn for_validation() -> (Options, Vec<ColumnFamilyDescriptor>) {
+    let (mut database, families) = for_read_only();
     database.create_if_missing(true);
     database.create_missing_column_families(true);
     (database, families)
 }
 
-/// For a database that is only looked at.
-pub(super) fn of_stopped() -> (Options, Vec<ColumnFamilyDescriptor>) {
-    let mut database = quiet();
+/// Options for a read-only database.
+pub(super) fn for_read_only() -> (Options, Vec<ColumnFamilyDescriptor>) {
+    let mut database = base_options();
     database.set_max_open_files(64);
-    let families = families(MIB, &Cache::new_lru_cache(READING_BYTES), |family| {
+    let families = families(MIB, &Cache::new_lru_cache(READ_ONLY_CACHE_BYTES), |family| {
         family.set_disable_auto_compactions(true);
-        // A key of which there are many versions would make a reader skip blocks.
+        // A key with many versions would make an iterator skip blocks.
         family.set_max_sequential_skip_in_iterations(u64::MAX);
     });
     (database, families)
 }
 
-/// What every database has in common: it says little about itself.
-fn quiet() -> Options {
+/// Options common to all databases: minimal logs, statistics and manifest sizes.
+fn base_options() -> Options {
     let mut options = Options::default();
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(3);
@@ -190,66 +190,63 @@ fn quiet() -> Options {
     options
 }
 
-/// The column families, with tables in memory of that size, and what else is special.
+/// The column families, with memtables of `table_bytes`.
 fn families(
     table_bytes: usize,
     cache: &Cache,
-    special: impl Fn(&mut Options),
+    customize: impl Fn(&mut Options),
 ) -> Vec<ColumnFamilyDescriptor> {
-    let mut files = files();
-    files.set_block_cache(cache);
-    // RocksDB insists on a third one, which stays empty. It is named here to be small: after a full
-    // disk RocksDB goes on once there is room for the largest table there may be.
+    let mut table_options = table_options();
+    table_options.set_block_cache(cache);
+    // RocksDB requires the default family, which stays empty. It is kept small because, after a full disk, RocksDB
+    // resumes only when the largest possible memtable fits.
     let all = [
         (name(Family::Data), table_bytes),
         (name(Family::Meta), table_bytes),
         (DEFAULT_COLUMN_FAMILY_NAME, MIB / 16),
     ];
     all.map(|(name, table_bytes)| {
-        let mut options = family_of(table_bytes, &files);
+        let mut options = family_options(table_bytes, &table_options);
         if name == self::name(Family::Data) {
             let window = TOMBSTONES + TOMBSTONES / 8;
             options.add_compact_on_deletion_collector_factory(window, TOMBSTONES, 0.0);
         }
-        special(&mut options);
+        customize(&mut options);
         ColumnFamilyDescriptor::new(name, options)
     })
     .into()
 }
 
-/// One column family, with tables in memory of that size.
-fn family_of(table_bytes: usize, files: &BlockBasedOptions) -> Options {
+fn family_options(table_bytes: usize, table_options: &BlockBasedOptions) -> Options {
     // A compaction holds a file's index in memory, so that counts towards the size at which the file ends.
     let options = Options::default().get_options_from_string(COUNT_INDEX);
     let mut options = options.unwrap_or_default();
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(table_bytes);
-    options.set_max_write_buffer_number(TABLES as i32);
-    options.set_level_zero_file_num_compaction_trigger(TABLES_MERGED);
+    options.set_max_write_buffer_number(MEMTABLES as i32);
+    options.set_level_zero_file_num_compaction_trigger(COMPACTION_TRIGGER);
     options.set_level_zero_slowdown_writes_trigger(STALL as i32);
-    options.set_block_based_table_factory(files);
+    options.set_block_based_table_factory(table_options);
     options
 }
 
-/// How files are built and read.
-fn files() -> BlockBasedOptions {
-    let mut files = BlockBasedOptions::default();
-    // Ten bits a key: one lookup in a hundred reads a block of a file that has not got the key.
-    files.set_bloom_filter(10.0, false);
-    // Indexes and filters are cached like blocks, or they would stand outside the memory limit.
-    files.set_cache_index_and_filter_blocks(true);
-    files.set_cache_index_and_filter_blocks_with_high_priority(true);
-    files.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // In small pieces: those of a file of small values are larger than what the cache has room for
-    // when the limit is low, and would be read from disk again and again.
-    files.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    files.set_partition_filters(true);
-    files.set_pin_top_level_index_and_filter(true);
-    // A long key fills a block, so it has its own index entry. Without prefix compression and room for several such
-    // entries in a piece, both levels of the index would repeat every key, and the top level stays in memory.
-    files.set_index_block_restart_interval(16);
-    files.set_metadata_block_size(2 * limits::KEY_BYTES);
-    files
+fn table_options() -> BlockBasedOptions {
+    let mut table_options = BlockBasedOptions::default();
+    // Ten bits per key give 1% false positives.
+    table_options.set_bloom_filter(10.0, false);
+    // Cache indexes and filters, so that they count against the memory limit.
+    table_options.set_cache_index_and_filter_blocks(true);
+    table_options.set_cache_index_and_filter_blocks_with_high_priority(true);
+    table_options.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // Partition them: with small values and a low limit, whole ones would not fit the cache and be reread constantly.
+    table_options.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table_options.set_partition_filters(true);
+    table_options.set_pin_top_level_index_and_filter(true);
+    // A long key fills a block, so it has its own index entry. Without prefix compression and space for several such
+    // entries in a partition, both levels of the index would repeat every key, and the top level stays in memory.
+    table_options.set_index_block_restart_interval(16);
+    table_options.set_metadata_block_size(2 * limits::KEY_BYTES);
+    table_options
 }
 
 fn clamp(value: u32) -> i32 {
@@ -269,7 +266,7 @@ mod tests {
             let (directory, cache) = (tempfile::tempdir().unwrap(), Cache::new_lru_cache(64 * MIB));
             let families = families(16 * MIB, &cache, |_| ());
             let database =
-                DB::open_cf_descriptors(&of_inspection().0, &directory, families).unwrap();
+                DB::open_cf_descriptors(&for_validation().0, &directory, families).unwrap();
             let data = database.cf_handle(name(Family::Data)).unwrap();
             for n in 0..8 * MIB / length {
                 database.put_cf(&data, format!("{n:0length$}"), "").unwrap();

@@ -1,4 +1,4 @@
-//! Compacts the ranges with tombstones on a full disk, where no further writes come to trigger that, and all ranges on request.
+//! Manual compaction: of ranges with tombstones on a full disk, where no writes trigger it, and of all on request.
 //!
 //! After a compaction has run out of space, RocksDB starts none whose input is larger than the free space, however
 //! little it would write. Only reopening the database ends that state.
@@ -30,7 +30,7 @@ pub(super) struct Reclaim {
 }
 
 impl Reclaim {
-    pub(super) fn note_deletes(&self) {
+    pub(super) fn record_deletes(&self) {
         self.deleted.store(true, Ordering::SeqCst);
     }
 
@@ -39,7 +39,7 @@ impl Reclaim {
         self.needs_reopen.load(Ordering::SeqCst).then(|| Error::new(Kind::StorageFull, message))
     }
 
-    pub(super) fn run(&self, engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<()> {
+    pub(super) fn run(&self, engine: &RocksEngine, keep_going: &dyn Fn() -> bool) -> Result<()> {
         let deleted = self.deleted.swap(false, Ordering::SeqCst);
         if self.attempted.swap(true, Ordering::SeqCst) && !deleted {
             return Ok(());
@@ -50,7 +50,7 @@ impl Reclaim {
             self.attempted.store(false, Ordering::SeqCst);
             self.deleted.fetch_or(deleted, Ordering::SeqCst);
         })?;
-        match compact(engine, Family::Data, 1, stall, wanted) {
+        match compact(engine, Family::Data, 1, stall, keep_going) {
             Ok(complete) => self.attempted.store(complete, Ordering::SeqCst),
             Err(error) => {
                 let free = free_bytes(&engine.database);
@@ -68,10 +68,10 @@ pub(super) fn free_bytes(database: &Rocks) -> u64 {
     rustix::fs::statvfs(database.path()).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }
 
-/// Raises the limit of level 0 if it is near, until the database is reopened. Returns the limit to keep to.
+/// Raises the limit of level 0 if it is near, until the database is reopened. Returns the effective limit.
 fn raise_stall(engine: &RocksEngine) -> Result<u64> {
     if backlog::level_0(&engine.database)? < backlog::SLOWDOWN {
-        return Ok(backlog::STALL);
+        return Ok(options::STALL);
     }
     let tables = RAISED_STALL.to_string();
     let raised = ["level0_slowdown_writes_trigger", "level0_stop_writes_trigger"]
@@ -91,20 +91,20 @@ fn failures(engine: &RocksEngine) -> u64 {
 }
 
 /// Compacts every file of both families.
-pub(super) fn compact_all(engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<()> {
+pub(super) fn compact_all(engine: &RocksEngine, keep_going: &dyn Fn() -> bool) -> Result<()> {
     [Family::Data, Family::Meta]
         .into_iter()
-        .try_for_each(|family| compact(engine, family, 0, backlog::STALL, wanted).map(drop))
+        .try_for_each(|family| compact(engine, family, 0, options::STALL, keep_going).map(drop))
 }
 
-/// Compacts the files that have at least so many tombstones. It goes from one file boundary to the next, which keeps the time and
-/// space of a step small. False if it stopped early.
+/// Compacts the files with at least `tombstones` deletions, one file boundary at a time to bound each step's time
+/// and space. Returns false if it stopped early.
 fn compact(
     engine: &RocksEngine,
     family: Family,
     tombstones: u64,
     stall: u64,
-    wanted: &dyn Fn() -> bool,
+    keep_going: &dyn Fn() -> bool,
 ) -> Result<bool> {
     let (database, before) = (&engine.database, failures(engine));
     let files = || {
@@ -113,7 +113,7 @@ fn compact(
     };
     let bounds: BTreeSet<_> = files()?.map(|file| file.end_key).chain([None]).collect();
     for (start, end) in bounds.iter().tuple_windows() {
-        if !wanted() {
+        if !keep_going() {
             return Ok(false);
         }
         if files()?

@@ -5,14 +5,14 @@ use std::sync::LazyLock;
 
 use rocksdb::{Options, SstFileWriter};
 
-use super::import::Place;
+use super::import::ImportDir;
 #[cfg(target_os = "linux")]
 use super::spool::Spool;
 use super::{RocksEngine, error, options};
 use crate::engine::{Content, Family, Run, RunWriter, background};
 use crate::types::Result;
 
-static OPTIONS: LazyLock<Options> = LazyLock::new(options::of_runs);
+static OPTIONS: LazyLock<Options> = LazyLock::new(options::for_runs);
 
 pub(super) struct FileWriter {
     writer: SstFileWriter<'static>,
@@ -20,19 +20,25 @@ pub(super) struct FileWriter {
     empty: bool,
     #[cfg(target_os = "linux")]
     spool: Option<Spool>,
-    _place: Place,
+    _import_dir: ImportDir,
 }
 
 impl FileWriter {
     pub(super) fn new(engine: &RocksEngine) -> Result<FileWriter> {
-        let (place, writer) = (Place::new(engine)?, SstFileWriter::create(&OPTIONS));
-        let path = place.folder.join("run.sst");
+        let (import_dir, writer) = (ImportDir::new(engine)?, SstFileWriter::create(&OPTIONS));
+        let path = import_dir.folder.join("run.sst");
         // A sandbox may lack `memfd_create`, hole punching or `/proc`.
         #[cfg(target_os = "linux")]
         if let Ok((spool, input)) = Spool::new(&path)
             && writer.open(input).is_ok()
         {
-            return Ok(FileWriter { writer, path, empty: true, spool: Some(spool), _place: place });
+            return Ok(FileWriter {
+                writer,
+                path,
+                empty: true,
+                spool: Some(spool),
+                _import_dir: import_dir,
+            });
         }
         writer.open(&path).map_err(error::on_export)?;
         Ok(FileWriter {
@@ -41,7 +47,7 @@ impl FileWriter {
             empty: true,
             #[cfg(target_os = "linux")]
             spool: None,
-            _place: place,
+            _import_dir: import_dir,
         })
     }
 }

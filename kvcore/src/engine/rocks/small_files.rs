@@ -11,7 +11,7 @@ use super::{Rocks, error, handle, reclaim};
 use crate::engine::Family;
 use crate::types::Result;
 
-/// A merge takes at least so many files, and at most so many bytes.
+/// The minimum file count and the maximum size of a merge.
 const FILES: usize = 16;
 const BYTES: usize = 2 * MIB;
 /// The most merges per family and open.

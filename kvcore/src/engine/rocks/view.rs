@@ -11,8 +11,8 @@ use self_cell::self_cell;
 
 use super::options::{MIB, TOMBSTONES};
 use super::{Database, error, handle};
-use crate::engine::page::Filling;
-use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Measure, Page, View, background};
+use crate::engine::page::PageBuilder;
+use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Page, PageLimits, View, background};
 use crate::types::Result;
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, super::Rocks>;
@@ -30,22 +30,22 @@ self_cell! {
 /// The page size for exports.
 pub(super) const COPY_BYTES: usize = 4 * MIB;
 
-/// What is read ahead when much is read.
+/// The readahead size of bulk reads.
 const READ_AHEAD_BYTES: usize = 2 * MIB;
 
 /// Deleted and overwritten entries that a cached read may skip between two pairs.
-const SKIPPED: u64 = 32;
+const MAX_CACHED_SKIPS: u64 = 32;
 /// A read that skips more between two pairs counts as slowed.
-const SKIPPED_SLOWLY: u64 = 512;
+const SLOW_SCAN_SKIPS: u64 = 512;
 
-/// A snapshot: takes no copy, but keeps the files of its moment from being compacted away.
+/// A RocksDB snapshot. It copies nothing, but keeps its data from being compacted away.
 pub(super) struct RocksView {
     snapshot: OwnedSnapshot,
     slowed: Arc<AtomicBool>,
 }
 
 impl RocksView {
-    /// The database at this moment. A scan sets `slowed` if a flush would speed it up.
+    /// Takes a snapshot. A scan sets `slowed` if a flush would speed it up.
     pub(super) fn new(database: Arc<Database>, slowed: Arc<AtomicBool>) -> RocksView {
         let snapshot = OwnedSnapshot::new(database, |database| Snapshot::new(database));
         RocksView { snapshot, slowed }
@@ -59,8 +59,7 @@ impl RocksView {
     }
 }
 
-/// Options for reading much of what will not be read again soon: it does not push out of the cache
-/// what is read often.
+/// Configures a bulk read that does not evict hot blocks from the cache.
 pub(super) fn read_once(options: &mut ReadOptions) {
     options.fill_cache(false);
     options.set_readahead_size(READ_AHEAD_BYTES);
@@ -78,25 +77,25 @@ impl View for RocksView {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Page> {
         let mut options = ReadOptions::default();
-        if measure.bytes >= COPY_BYTES {
+        if limits.bytes >= COPY_BYTES {
             read_once(&mut options);
-        } else if measure.bytes >= BULK_BYTES || measure.items >= BULK_ITEMS {
+        } else if limits.bytes >= BULK_BYTES || limits.items >= BULK_ITEMS {
             // Reading ahead in every file would read several times the page.
             options.fill_cache(false);
         } else if family == Family::Data && self.has_unflushed_tombstones()? {
             let mut bounded = ReadOptions::default();
-            bounded.set_max_skippable_internal_keys(SKIPPED_SLOWLY);
-            match self.iterate(bounded, family, range.clone(), reverse, measure)? {
+            bounded.set_max_skippable_internal_keys(SLOW_SCAN_SKIPS);
+            match self.iterate(bounded, family, range.clone(), reverse, limits)? {
                 Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
                     self.slowed.store(true, Ordering::Relaxed);
                 }
                 page => return page.map_err(error::on_read),
             }
         }
-        self.iterate(options, family, range, reverse, measure)?.map_err(error::on_read)
+        self.iterate(options, family, range, reverse, limits)?.map_err(error::on_read)
     }
 
     fn page_cached(
@@ -104,12 +103,12 @@ impl View for RocksView {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Option<Page>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::BlockCache);
-        options.set_max_skippable_internal_keys(SKIPPED);
-        match self.iterate(options, family, range, reverse, measure)? {
+        options.set_max_skippable_internal_keys(MAX_CACHED_SKIPS);
+        match self.iterate(options, family, range, reverse, limits)? {
             Ok(page) => Ok(Some(page)),
             Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
             Err(error) => Err(error::on_read(error)),
@@ -125,9 +124,9 @@ impl RocksView {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        limits: PageLimits,
     ) -> Result<Result<Page, rocksdb::Error>> {
-        let mut page = Filling::new(measure);
+        let mut page = PageBuilder::new(limits);
         if range.start >= range.end {
             return Ok(Ok(page.page()));
         }
@@ -141,7 +140,7 @@ impl RocksView {
             pairs.seek_to_first();
         }
         while let Some((key, value)) = pairs.item() {
-            let Some(kept) = page.room(key.len(), value.len()) else { break };
+            let Some(kept) = page.admit(key.len(), value.len()) else { break };
             page.copy(key, value.get(..kept).unwrap_or(value), value.len());
             background::progress(key.len() + value.len());
             if reverse {

@@ -1,19 +1,18 @@
 //! The conformance suite that the tests of every engine run.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::engine::{Batch, Engine, Family, Measure, View};
-
-/// How long an engine may take to catch up with earlier writes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+use super::{TIMEOUT, any_key, everything, noise, write};
+use crate::engine::{Batch, Engine, Family, PageLimits, View};
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
@@ -22,38 +21,37 @@ pub(crate) fn suite(open: impl Fn() -> Arc<dyn Engine>) {
     type Check = (&'static str, fn(&dyn Engine));
     let checks: &[Check] = &[
         ("an empty engine holds nothing", empty_engine),
-        ("what is written can be read", written_is_read),
+        ("writes can be read back", reads_see_writes),
         ("a batch is applied in order", batch_in_order),
-        ("a batch is seen whole or not at all", batch_is_atomic),
-        ("families are apart", families_are_apart),
-        ("a removed range keeps its end and what lies outside", delete_range_bounds),
+        ("a batch is atomic", batch_is_atomic),
+        ("families are independent", families_are_independent),
+        ("a range delete respects its bounds", delete_range_bounds),
         ("binary keys sort as bytes", binary_keys),
         ("an empty value is not an absent one", empty_values),
-        ("scans start, end and turn where told", scan_bounds),
-        ("a scan ends at its limits and can go on", scan_limits),
+        ("scans respect bounds and direction", scan_bounds),
+        ("a scan ends at its limits and can resume", scan_limits),
         ("a view does not change", view_is_isolated),
-        ("a flush keeps everything readable", flush_keeps),
-        ("size follows the data", size_follows),
+        ("a flush keeps everything readable", flush_keeps_data),
+        ("size follows the data", size_tracks_data),
     ];
     for (name, check) in checks {
         println!("check: {name}");
         check(open().as_ref());
     }
     println!("check: a view is shared between threads, and outlives its engine");
-    view_outlives(open());
+    view_outlives_engine(open());
     println!("check: random batches against a model");
     model(&open);
     super::conformance_runs::suite(&|| open());
 }
 
-fn write(engine: &dyn Engine, build: impl FnOnce(&mut Batch)) {
-    let mut batch = Batch::new();
-    build(&mut batch);
-    engine.write_waiting(&batch, PATIENCE).unwrap();
-}
-
-fn everything() -> Range<Vec<u8>> {
-    vec![]..vec![0xFF; 64]
+/// As [`suite`], passing `open` a new path in a temporary directory each time.
+pub(crate) fn suite_on_disk(open: impl Fn(&Path) -> Arc<dyn Engine>) {
+    let (root, opened) = (tempfile::tempdir().unwrap(), Cell::new(0_u32));
+    suite(|| {
+        opened.set(opened.get() + 1);
+        open(&root.path().join(opened.get().to_string()))
+    });
 }
 
 fn scan(view: &dyn View, family: Family, range: Range<Vec<u8>>, reverse: bool) -> Pairs {
@@ -78,7 +76,7 @@ fn empty_engine(engine: &dyn Engine) {
     engine.flush().unwrap();
 }
 
-fn written_is_read(engine: &dyn Engine) {
+fn reads_see_writes(engine: &dyn Engine) {
     write(engine, |batch| batch.put(Family::Data, "key", "one"));
     assert_eq!(get(engine, b"key").unwrap(), "one");
     write(engine, |batch| batch.put(Family::Data, "key", "two"));
@@ -110,11 +108,11 @@ fn batch_in_order(engine: &dyn Engine) {
 }
 
 fn batch_is_atomic(engine: &dyn Engine) {
-    write(engine, |batch| number_both(batch, 0));
+    write(engine, |batch| put_in_both_families(batch, 0));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for number in 1..500 {
-                write(engine, |batch| number_both(batch, number));
+                write(engine, |batch| put_in_both_families(batch, number));
             }
         });
         loop {
@@ -131,12 +129,12 @@ fn batch_is_atomic(engine: &dyn Engine) {
     });
 }
 
-fn number_both(batch: &mut Batch, number: u32) {
+fn put_in_both_families(batch: &mut Batch, number: u32) {
     batch.put(Family::Data, "number", number.to_string());
     batch.put(Family::Meta, "number", number.to_string());
 }
 
-fn families_are_apart(engine: &dyn Engine) {
+fn families_are_independent(engine: &dyn Engine) {
     write(engine, |batch| {
         batch.put(Family::Data, "key", "data");
         batch.put(Family::Meta, "key", "meta");
@@ -215,7 +213,7 @@ fn scan_bounds(engine: &dyn Engine) {
     assert_eq!(between(b"e", b"z", true), b"");
     for reverse in [false, true] {
         assert_eq!(between(b"b", b"b", reverse), b"");
-        assert_eq!(between(b"c", b"a", reverse), b"", "a range that runs backwards is empty");
+        assert_eq!(between(b"c", b"a", reverse), b"", "an inverted range is empty");
     }
 }
 
@@ -236,13 +234,13 @@ fn scan_limits(engine: &dyn Engine) {
     assert_eq!(page(everything(), false, 10, 30), b"abc");
     assert_eq!(page(everything(), true, 10, 0), b"z", "the first pair always fits");
     let heads = |bytes, whole| {
-        let measure = Measure { items: 10, bytes, whole, head: 2 };
-        let items = view.page(Family::Data, everything(), false, measure).unwrap().items;
+        let limits = PageLimits { items: 10, bytes, whole, head: 2 };
+        let items = view.page(Family::Data, everything(), false, limits).unwrap().items;
         assert!(items.iter().all(|item| item.length == 9));
         items.iter().map(|item| item.value.len()).collect::<Vec<_>>()
     };
     let more = |range, reverse, items, bytes| {
-        view.page(Family::Data, range, reverse, Measure::of(items, bytes)).unwrap().more
+        view.page(Family::Data, range, reverse, PageLimits::of(items, bytes)).unwrap().more
     };
     let three = || vec![b'a']..vec![b'd'];
     for reverse in [false, true] {
@@ -252,7 +250,7 @@ fn scan_limits(engine: &dyn Engine) {
         assert!(!more(three(), reverse, 9, 30));
     }
     assert_eq!(heads(30, 9), [9; 3]);
-    assert_eq!(heads(30, 8), [2; 10], "what is cut off takes no room");
+    assert_eq!(heads(30, 8), [2; 10], "truncated bytes do not count");
     assert_eq!(heads(29, 8), [2; 9]);
 
     let mut all = Vec::new();
@@ -297,7 +295,7 @@ fn view_is_isolated(engine: &dyn Engine) {
     assert_eq!(get(engine, b"a"), None);
 }
 
-fn view_outlives(engine: Arc<dyn Engine>) {
+fn view_outlives_engine(engine: Arc<dyn Engine>) {
     fill(engine.as_ref(), &[b"a"]);
     let view = engine.view().unwrap();
     drop(engine);
@@ -313,7 +311,7 @@ fn view_outlives(engine: Arc<dyn Engine>) {
     }
 }
 
-fn flush_keeps(engine: &dyn Engine) {
+fn flush_keeps_data(engine: &dyn Engine) {
     fill(engine, &[b"a", b"b"]);
     engine.flush().unwrap();
     fill(engine, &[b"c"]);
@@ -327,17 +325,9 @@ fn flush_keeps(engine: &dyn Engine) {
     assert_eq!(engine.get_persisted(Family::Data, b"c").unwrap().unwrap(), "c");
 }
 
-fn size_follows(engine: &dyn Engine) {
-    let mut noise = 1_u64;
+fn size_tracks_data(engine: &dyn Engine) {
     write(engine, |batch| {
-        for key in 0..1_000_u32 {
-            // Bytes that do not compress: a multiplicative congruential generator.
-            let value: Vec<u8> = std::iter::repeat_with(|| {
-                noise = noise.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(1);
-                noise.to_be_bytes()[0]
-            })
-            .take(1_000)
-            .collect();
+        for (key, value) in (0_u32..).zip(noise(1, 1_000_000).chunks(1_000)) {
             batch.put(Family::Data, key.to_be_bytes(), value);
         }
     });
@@ -360,11 +350,6 @@ enum Step {
     Put(Family, Vec<u8>, Vec<u8>),
     Delete(Family, Vec<u8>),
     DeleteRange(Family, Vec<u8>, Vec<u8>),
-}
-
-/// Few enough keys for them to meet, with prefixes of each other among them.
-fn any_key() -> impl Strategy<Value = Vec<u8>> {
-    vec(prop_oneof![Just(0_u8), Just(b'a'), Just(0xFF)], 0..4)
 }
 
 fn any_family() -> impl Strategy<Value = Family> {
@@ -398,7 +383,7 @@ fn model(open: &impl Fn() -> Arc<dyn Engine>) {
                 for step in steps {
                     apply(step, &mut batch, &mut model);
                 }
-                engine.write_waiting(&batch, PATIENCE).unwrap();
+                engine.write_waiting(&batch, TIMEOUT).unwrap();
                 if flush {
                     engine.flush().unwrap();
                     for ((family, key), value) in &model {

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use tempfile::tempdir;
 
-use super::conformance::PATIENCE;
+use super::{TIMEOUT, any_key, everything, file_path, noise, write};
 use crate::engine::{Batch, Content, Engine, Family, Ranges, Run};
 use crate::types::{Error, Kind};
 
@@ -25,20 +25,20 @@ const BOTH: [Family; 2] = [Family::Data, Family::Meta];
 pub(crate) fn suite(open: Open<'_>) {
     type Check = (&'static str, fn(Open<'_>));
     let checks: &[Check] = &[
-        ("what is exported can be imported", everything_arrives),
-        ("a part without pairs is a part too", empty_parts),
-        ("an export shows the moment of its view", export_is_isolated),
-        ("an import shows only to later views", import_is_isolated),
+        ("an export can be imported", round_trip),
+        ("empty ranges can be imported", empty_ranges),
+        ("an export ignores later writes", export_is_isolated),
+        ("an import is visible only to later views", import_is_isolated),
         ("an import can be repeated", import_repeats),
         ("an import is durable when it is flushed", import_is_durable),
-        ("an import says when nothing is in its way", import_says_that_runs_are_sound),
-        ("runs that are not as they should be are refused", wrong_runs),
+        ("an import calls back after validation", import_calls_back_after_validation),
+        ("invalid runs are rejected", invalid_runs),
     ];
     for (name, check) in checks {
         println!("check: {name}");
         check(open);
     }
-    println!("check: random parts against a model");
+    println!("check: random ranges against a model");
     model(open);
 }
 
@@ -46,24 +46,23 @@ fn bounds(start: &[u8], end: &[u8]) -> Range<Vec<u8>> {
     start.to_vec()..end.to_vec()
 }
 
-/// The part that most checks move.
-fn part() -> Ranges {
+/// The ranges that most checks transfer.
+fn test_ranges() -> Ranges {
     vec![(Family::Data, bounds(b"m", b"n")), (Family::Meta, bounds(b"m", b"n"))]
 }
 
 fn put(engine: &dyn Engine, pairs: &[(Family, &[u8], &[u8])]) {
-    let mut batch = Batch::new();
-    for (family, key, value) in pairs {
-        batch.put(*family, key, value);
-    }
-    engine.write_waiting(&batch, PATIENCE).unwrap();
+    write(engine, |batch| {
+        for (family, key, value) in pairs {
+            batch.put(*family, key, value);
+        }
+    });
 }
 
 fn all(engine: &dyn Engine) -> Pairs {
     let view = engine.view().unwrap();
     let scan = |family| {
-        let range = bounds(b"", &[0xFF; 64]);
-        let pairs = view.scan(family, range, false, usize::MAX, usize::MAX).unwrap();
+        let pairs = view.scan(family, everything(), false, usize::MAX, usize::MAX).unwrap();
         pairs.into_iter().map(move |(key, value)| (family, key, value))
     };
     BOTH.into_iter().flat_map(scan).collect()
@@ -78,17 +77,7 @@ fn export(engine: &dyn Engine, ranges: &Ranges, dir: &Path) -> Vec<Run> {
     runs.collect::<Result<_, _>>().unwrap()
 }
 
-/// Bytes that do not compress.
-fn noise(seed: u64, bytes: usize) -> Vec<u8> {
-    let mut state = seed;
-    let next = || {
-        state = state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(1);
-        state.to_be_bytes()[0]
-    };
-    std::iter::repeat_with(next).take(bytes).collect()
-}
-
-/// An engine with a part that has all kinds of pairs, and with some outside of it.
+/// An engine with varied pairs inside the test ranges, and some outside.
 fn source(open: Open<'_>) -> Arc<dyn Engine> {
     let engine = open();
     put(
@@ -112,11 +101,11 @@ fn source(open: Open<'_>) -> Arc<dyn Engine> {
         let key = [b"m many ".as_slice(), &number.to_be_bytes()].concat();
         batch.put(Family::Data, key, noise(number.into(), 1_000));
     }
-    engine.write_waiting(&batch, PATIENCE).unwrap();
+    engine.write_waiting(&batch, TIMEOUT).unwrap();
     engine
 }
 
-/// An engine with other pairs in the part and around it.
+/// An engine with different pairs in and around the test ranges.
 fn target(open: Open<'_>) -> Arc<dyn Engine> {
     let engine = open();
     let old: &[(Family, &[u8], &[u8])] = &[
@@ -141,11 +130,11 @@ fn last() -> Batch {
     last
 }
 
-/// What the target holds after the part of the source has come.
+/// The expected contents of the target after the import.
 fn merged(source: &Pairs, target: &Pairs, ranges: &Ranges, last: &Batch) -> Pairs {
     let kept = target.iter().filter(|(family, key, _)| !inside(ranges, *family, key));
-    let come = source.iter().filter(|(family, key, _)| inside(ranges, *family, key));
-    let pairs = kept.chain(come).map(|(family, key, value)| ((*family, key.clone()), value));
+    let imported = source.iter().filter(|(family, key, _)| inside(ranges, *family, key));
+    let pairs = kept.chain(imported).map(|(family, key, value)| ((*family, key.clone()), value));
     let mut merged: BTreeMap<_, _> = pairs.map(|(key, value)| (key, value.clone())).collect();
     for operation in last.operations() {
         let crate::engine::Operation::Put { family, key, value } = operation else { continue };
@@ -163,22 +152,22 @@ fn contents(runs: &[Run]) -> Vec<Bytes> {
     runs.iter().map(read).collect()
 }
 
-fn everything_arrives(open: Open<'_>) {
+fn round_trip(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
-    let expected = merged(&all(source.as_ref()), &all(target.as_ref()), &part(), &last());
-    let mut runs = export(source.as_ref(), &part(), dir.path());
+    let expected = merged(&all(source.as_ref()), &all(target.as_ref()), &test_ranges(), &last());
+    let mut runs = export(source.as_ref(), &test_ranges(), dir.path());
     assert!(runs.len() > 1, "{runs:?}");
     assert!(runs.iter().map(Run::bytes).sum::<u64>() > 10_000_000);
     let before = contents(&runs);
     for (run, content) in runs.iter().zip(&before) {
         assert_eq!(run.bytes(), content.len() as u64);
     }
-    runs.reverse(); // The order is of no account.
-    target.import(&part(), &runs, &last()).unwrap();
-    assert!(all(target.as_ref()) == expected, "other pairs than expected");
+    runs.reverse(); // The order does not matter.
+    target.import(&test_ranges(), &runs, &last()).unwrap();
+    assert!(all(target.as_ref()) == expected, "unexpected pairs");
     runs.reverse();
     assert!(contents(&runs) == before, "the runs have changed");
-    // They are the caller's, and nobody misses them.
+    // The caller owns the files and may remove them.
     drop(dir);
     assert!(all(target.as_ref()) == expected);
     let missing = target.get(Family::Data, b"m old").unwrap();
@@ -187,14 +176,14 @@ fn everything_arrives(open: Open<'_>) {
     assert_eq!(target.get(Family::Data, b"m old").unwrap().unwrap(), "new");
 }
 
-fn empty_parts(open: Open<'_>) {
+fn empty_ranges(open: Open<'_>) {
     let (target, dir) = (target(open), tempdir().unwrap());
     let empty = open();
-    let mut ranges = part();
+    let mut ranges = test_ranges();
     ranges.push((Family::Data, bounds(b"x", b"x")));
     ranges.push((Family::Data, bounds(b"z", b"y")));
     assert_eq!(export(empty.as_ref(), &ranges, dir.path()), []);
-    let expected = merged(&Vec::new(), &all(target.as_ref()), &part(), &Batch::new());
+    let expected = merged(&Vec::new(), &all(target.as_ref()), &test_ranges(), &Batch::new());
     target.import(&ranges, &[], &Batch::new()).unwrap();
     assert_eq!(all(target.as_ref()), expected);
     target.import(&[], &[], &last()).unwrap();
@@ -205,8 +194,8 @@ fn empty_parts(open: Open<'_>) {
 
 fn export_is_isolated(open: Open<'_>) {
     let (source, target, dir) = (source(open), open(), tempdir().unwrap());
-    let expected = merged(&all(source.as_ref()), &Vec::new(), &part(), &Batch::new());
-    let mut runs = source.export(source.view().unwrap(), part(), dir.path());
+    let expected = merged(&all(source.as_ref()), &Vec::new(), &test_ranges(), &Batch::new());
+    let mut runs = source.export(source.view().unwrap(), test_ranges(), dir.path());
     let mut exported = vec![runs.next().unwrap().unwrap()];
     put(
         source.as_ref(),
@@ -217,20 +206,18 @@ fn export_is_isolated(open: Open<'_>) {
         ],
     );
     source.flush().unwrap();
-    let mut batch = Batch::new();
-    batch.delete_range(Family::Data, bounds(b"m many", b"n"));
-    source.write_waiting(&batch, PATIENCE).unwrap();
+    write(source.as_ref(), |batch| batch.delete_range(Family::Data, bounds(b"m many", b"n")));
     source.flush().unwrap();
     exported.extend(runs.map(|run| run.unwrap()));
-    target.import(&part(), &exported, &Batch::new()).unwrap();
-    assert!(all(target.as_ref()) == expected, "other pairs than the view's");
+    target.import(&test_ranges(), &exported, &Batch::new()).unwrap();
+    assert!(all(target.as_ref()) == expected, "the export differs from the view");
 }
 
 fn import_is_isolated(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
     let view = target.view().unwrap();
-    let runs = export(source.as_ref(), &part(), dir.path());
-    target.import(&part(), &runs, &last()).unwrap();
+    let runs = export(source.as_ref(), &test_ranges(), dir.path());
+    target.import(&test_ranges(), &runs, &last()).unwrap();
     let old = view.scan(Family::Data, bounds(b"m", b"n"), false, usize::MAX, usize::MAX).unwrap();
     let keys: Vec<_> = old.iter().map(|(key, _)| key.as_ref()).collect();
     assert_eq!(keys, [b"m\0".as_slice(), b"m old", b"m older"]);
@@ -241,19 +228,19 @@ fn import_is_isolated(open: Open<'_>) {
 
 fn import_repeats(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
-    let expected = merged(&all(source.as_ref()), &all(target.as_ref()), &part(), &last());
-    let runs = export(source.as_ref(), &part(), dir.path());
+    let expected = merged(&all(source.as_ref()), &all(target.as_ref()), &test_ranges(), &last());
+    let runs = export(source.as_ref(), &test_ranges(), dir.path());
     for _ in 0..3 {
-        target.import(&part(), &runs, &last()).unwrap();
-        assert!(all(target.as_ref()) == expected, "other pairs than expected");
-        // As if it had been broken off in the middle of something.
+        target.import(&test_ranges(), &runs, &last()).unwrap();
+        assert!(all(target.as_ref()) == expected, "unexpected pairs");
+        // Simulate an interrupted import.
         put(target.as_ref(), &[(Family::Data, b"m", b"half"), (Family::Meta, b"m\xFF", b"half")]);
     }
-    let (again, other) = (export(target.as_ref(), &part(), dir.path()), open());
-    other.import(&part(), &again, &Batch::new()).unwrap();
+    let (again, other) = (export(target.as_ref(), &test_ranges(), dir.path()), open());
+    other.import(&test_ranges(), &again, &Batch::new()).unwrap();
     assert_eq!(other.get(Family::Data, b"m").unwrap().unwrap(), "half");
     assert_eq!(other.get(Family::Meta, b"m last").unwrap().unwrap(), "put last");
-    // What was exported first was not touched by what was exported later into the same directory.
+    // The second export into the same directory did not overwrite the imported files.
     assert_eq!(target.get(Family::Data, b"m").unwrap().unwrap(), "half");
     let largest = target.get(Family::Data, b"m largest").unwrap().unwrap();
     assert!(largest == noise(1, 8 * 1024 * 1024), "an imported value has changed");
@@ -261,8 +248,8 @@ fn import_repeats(open: Open<'_>) {
 
 fn import_is_durable(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
-    let runs = export(source.as_ref(), &part(), dir.path());
-    target.import(&part(), &runs, &last()).unwrap();
+    let runs = export(source.as_ref(), &test_ranges(), dir.path());
+    target.import(&test_ranges(), &runs, &last()).unwrap();
     target.flush().unwrap();
     let persisted = |family, key: &[u8]| target.get_persisted(family, key).unwrap();
     assert_eq!(persisted(Family::Data, b"m").unwrap(), "the first");
@@ -270,19 +257,20 @@ fn import_is_durable(open: Open<'_>) {
     assert_eq!(persisted(Family::Meta, b"m last").unwrap(), "put last");
 }
 
-fn import_says_that_runs_are_sound(open: Open<'_>) {
+fn import_calls_back_after_validation(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
     let before = all(target.as_ref());
-    let runs = export(source.as_ref(), &part(), dir.path());
-    let refused = target.import_after(&part(), &runs, &last(), &|| {
-        assert!(all(target.as_ref()) == before, "something has changed by then");
+    let runs = export(source.as_ref(), &test_ranges(), dir.path());
+    let refused = target.import_after(&test_ranges(), &runs, &last(), &|| {
+        assert!(all(target.as_ref()) == before, "modified before the callback");
         Err(Error::new(Kind::StorageFull, "not now"))
     });
     assert_eq!(refused.unwrap_err().kind(), Kind::StorageFull);
     assert!(all(target.as_ref()) == before, "something has changed");
     let twice = [runs.as_slice(), runs.as_slice()].concat();
-    let unsound = target.import_after(&part(), &twice, &last(), &|| panic!("they overlap"));
-    assert_eq!(unsound.unwrap_err().kind(), Kind::Corruption);
+    let overlapping =
+        target.import_after(&test_ranges(), &twice, &last(), &|| panic!("they overlap"));
+    assert_eq!(overlapping.unwrap_err().kind(), Kind::Corruption);
 }
 
 /// A run whose content is changed, under another name if it is a file.
@@ -300,7 +288,7 @@ fn changed(run: &Run, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> Run {
     Run { family: run.family, content }
 }
 
-fn wrong_runs(open: Open<'_>) {
+fn invalid_runs(open: Open<'_>) {
     let (source, target, dir) = (source(open), target(open), tempdir().unwrap());
     let before = all(target.as_ref());
     let refused = |what: &str, ranges: &Ranges, runs: &[Run]| {
@@ -309,39 +297,39 @@ fn wrong_runs(open: Open<'_>) {
         println!("  {what}: {error}");
         assert!(all(target.as_ref()) == before, "{what}: something has changed");
     };
-    let mut runs = export(source.as_ref(), &part(), dir.path());
+    let mut runs = export(source.as_ref(), &test_ranges(), dir.path());
     runs.sort_by_key(|run| std::cmp::Reverse(run.bytes()));
     let with = |run: Run| [&runs[1..], &[run]].concat();
     let run = &runs[0];
 
     let length = run.bytes() as usize;
     for at in [0, 100, length / 2, length - 20] {
-        let damaged = changed(run, "flipped", |bytes| bytes[at] ^= 1);
-        refused(&format!("a flipped bit at {at}"), &part(), &with(damaged));
+        let corrupt = changed(run, "flipped", |bytes| bytes[at] ^= 1);
+        refused(&format!("a flipped bit at {at}"), &test_ranges(), &with(corrupt));
     }
     for left in [0, 3, length / 2, length - 1] {
-        let damaged = changed(run, "cut", |bytes| bytes.truncate(left));
-        refused(&format!("only {left} bytes"), &part(), &with(damaged));
+        let corrupt = changed(run, "cut", |bytes| bytes.truncate(left));
+        refused(&format!("only {left} bytes"), &test_ranges(), &with(corrupt));
     }
-    refused("more bytes", &part(), &with(changed(run, "longer", |bytes| bytes.push(0))));
+    refused("more bytes", &test_ranges(), &with(changed(run, "longer", |bytes| bytes.push(0))));
     let foreign = changed(run, "foreign", |bytes| *bytes = noise(9, 10_000));
-    refused("noise", &part(), &with(foreign));
+    refused("noise", &test_ranges(), &with(foreign));
 
-    let narrow = vec![(Family::Data, bounds(b"m", b"m z")), part().remove(1)];
-    refused("a key behind the range", &narrow, &runs);
-    let narrow = vec![(Family::Data, bounds(b"m\0", b"n")), part().remove(1)];
+    let narrow = vec![(Family::Data, bounds(b"m", b"m z")), test_ranges().remove(1)];
+    refused("a key after the range", &narrow, &runs);
+    let narrow = vec![(Family::Data, bounds(b"m\0", b"n")), test_ranges().remove(1)];
     refused("a key before the range", &narrow, &runs);
     let gap = vec![
         (Family::Data, bounds(b"m", b"m largest")),
         (Family::Data, bounds(b"m largest\0", b"n")),
-        part().remove(1),
+        test_ranges().remove(1),
     ];
     refused("a key between the ranges", &gap, &runs);
-    refused("a range of the other family", &part()[1..].to_vec(), &runs);
-    refused("the same run twice", &part(), &[&runs[..], &runs[..1]].concat());
+    refused("a range of the other family", &test_ranges()[1..].to_vec(), &runs);
+    refused("the same run twice", &test_ranges(), &[&runs[..], &runs[..1]].concat());
 
     let other_kind = match &run.content {
-        Content::File { .. } => Content::Memory(Bytes::from(fs::read(file(run)).unwrap())),
+        Content::File { .. } => Content::Memory(Bytes::from(fs::read(file_path(run)).unwrap())),
         Content::Memory(bytes) => {
             let path = dir.path().join("file");
             fs::write(&path, bytes).unwrap();
@@ -349,21 +337,10 @@ fn wrong_runs(open: Open<'_>) {
         }
     };
     let other = Run { family: run.family, content: other_kind };
-    refused("snapshot is from a different engine type", &part(), &with(other));
+    refused("snapshot is from a different engine type", &test_ranges(), &with(other));
     let missing = Content::File { path: dir.path().join("missing"), bytes: 10 };
-    refused("a missing file", &part(), &with(Run { family: run.family, content: missing }));
-    target.import(&part(), &runs, &last()).unwrap();
-}
-
-fn file(run: &Run) -> &Path {
-    match &run.content {
-        Content::File { path, .. } => path,
-        Content::Memory(_) => panic!("not a file"),
-    }
-}
-
-fn any_key() -> impl Strategy<Value = Vec<u8>> {
-    vec(prop_oneof![Just(0_u8), Just(b'a'), Just(0xFF)], 0..4)
+    refused("a missing file", &test_ranges(), &with(Run { family: run.family, content: missing }));
+    target.import(&test_ranges(), &runs, &last()).unwrap();
 }
 
 fn any_pairs() -> impl Strategy<Value = Vec<(bool, Vec<u8>, Vec<u8>)>> {
@@ -376,15 +353,15 @@ fn model(open: Open<'_>) {
     let mut runner =
         TestRunner::new(Config { cases: 16, failure_persistence: None, ..Config::default() });
     runner
-        .run(&(any_pairs(), any_pairs(), parts), |(here, there, (data, meta))| {
+        .run(&(any_pairs(), any_pairs(), parts), |(source_pairs, target_pairs, (data, meta))| {
             let (source, target, dir) = (open(), open(), tempdir().unwrap());
-            for (engine, pairs) in [(&source, &here), (&target, &there)] {
+            for (engine, pairs) in [(&source, &source_pairs), (&target, &target_pairs)] {
                 let mut batch = Batch::new();
                 for (data, key, value) in pairs {
                     let family = if *data { Family::Data } else { Family::Meta };
                     batch.put(family, key.clone(), value.clone());
                 }
-                engine.write_waiting(&batch, PATIENCE).unwrap();
+                engine.write_waiting(&batch, TIMEOUT).unwrap();
             }
             let mut ranges = Ranges::new();
             for (family, mut bounds) in [(Family::Data, data), (Family::Meta, meta)] {

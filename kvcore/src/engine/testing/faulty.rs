@@ -10,25 +10,25 @@ use bytes::Bytes;
 use crate::engine::{Batch, Engine, Family, MemoryEngine, Ranges, Run, Runs, View};
 use crate::types::{Error, Kind, Result};
 
-/// A memory engine that asks before every write and every import.
-pub(crate) struct Guarded {
+/// A memory engine that calls a fallible hook before every write and import.
+pub(crate) struct FaultyEngine {
     engine: MemoryEngine,
-    guard: Box<dyn Fn() -> Result<()> + Send + Sync>,
+    hook: Box<dyn Fn() -> Result<()> + Send + Sync>,
 }
 
-impl Guarded {
-    pub(crate) fn by(guard: impl Fn() -> Result<()> + Send + Sync + 'static) -> Guarded {
-        Guarded { engine: MemoryEngine::new(1 << 30), guard: Box::new(guard) }
+impl FaultyEngine {
+    pub(crate) fn new(hook: impl Fn() -> Result<()> + Send + Sync + 'static) -> FaultyEngine {
+        FaultyEngine { engine: MemoryEngine::new(1 << 30), hook: Box::new(hook) }
     }
 }
 
-impl fmt::Debug for Guarded {
+impl fmt::Debug for FaultyEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Guarded").finish_non_exhaustive()
+        f.debug_struct("FaultyEngine").finish_non_exhaustive()
     }
 }
 
-impl Engine for Guarded {
+impl Engine for FaultyEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         self.engine.get(family, key)
     }
@@ -38,7 +38,7 @@ impl Engine for Guarded {
     }
 
     fn write(&self, batch: &Batch) -> Result<()> {
-        (self.guard)()?;
+        (self.hook)()?;
         self.engine.write(batch)
     }
 
@@ -51,7 +51,7 @@ impl Engine for Guarded {
     }
 
     fn failure(&self) -> Option<Error> {
-        let refused = (self.guard)().err();
+        let refused = (self.hook)().err();
         refused.filter(|error| matches!(error.kind(), Kind::Corruption | Kind::Internal))
     }
 
@@ -64,10 +64,10 @@ impl Engine for Guarded {
         ranges: &[(Family, Range<Vec<u8>>)],
         runs: &[Run],
         last: &Batch,
-        sound: &dyn Fn() -> Result<()>,
+        on_validated: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
-        let asked = || sound().and_then(|()| (self.guard)());
-        self.engine.import_after(ranges, runs, last, &asked)
+        let checked = || on_validated().and_then(|()| (self.hook)());
+        self.engine.import_after(ranges, runs, last, &checked)
     }
 
     fn approximate_bytes(&self, family: Family, range: Range<Vec<u8>>) -> Result<u64> {

@@ -1,7 +1,7 @@
 //! Changes the access policy, and keeps this node's copy of it current.
 //!
-//! Invariant: a node serves a user only by a policy that was the latest at most `MAX_AGE` ago, as shown by a ReadIndex of
-//! the metadata group. A node that is cut off therefore stops serving users rather than miss a revocation.
+//! Invariant: a node authorizes users only with a policy that a metadata ReadIndex confirmed within `MAX_AGE`. A node
+//! that is cut off therefore stops serving users rather than miss a revocation.
 
 use std::time::Duration;
 
@@ -19,10 +19,9 @@ const MAX_AGE: Duration = Duration::from_secs(2);
 const PERIOD: Duration = Duration::from_millis(400);
 const RETRY: Duration = Duration::from_millis(50);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
-/// Holds the longest prefix as JSON.
+/// Large enough for the longest prefix as JSON.
 const MAX_CHANGE_BYTES: usize = 128 * 1024;
 
-/// Changes the policy.
 pub(crate) async fn change(
     cluster: &ClusterView,
     request: message::ChangeAccess,
@@ -42,7 +41,7 @@ pub(crate) async fn commit_everywhere(
     timeout: Duration,
 ) -> Result<()> {
     let deadline = Instant::now() + timeout;
-    cluster.decide(change, timeout).await?;
+    cluster.propose(change, timeout).await?;
     let wait = SYNC_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let others = cluster.routable().into_iter().filter(|node| *node != cluster.node);
     let others = futures::future::join_all(
@@ -61,10 +60,10 @@ pub(crate) async fn list(cluster: &ClusterView) -> Result<message::AccessListed>
     Ok(message::AccessListed { json: json(&cluster.state().policy.list())? })
 }
 
-/// Checks that users may be served by this node's copy of the policy.
+/// Checks that this node's copy of the policy is fresh enough to authorize users.
 pub(crate) fn check_current(cluster: &ClusterView) -> Result<()> {
     let (confirmed, state) = (*cluster.policy_confirmed.lock(), cluster.state());
-    let without_users = state.founded() && state.level < level::ACCESS_CONTROL;
+    let without_users = state.is_bootstrapped() && state.level < level::ACCESS_CONTROL;
     if without_users
         || confirmed.is_some_and(|at| at.elapsed() < cluster.timers.for_network(MAX_AGE))
     {
@@ -79,27 +78,25 @@ pub(crate) fn check_current(cluster: &ClusterView) -> Result<()> {
 /// Answers a ReadIndex request as the metadata leader.
 pub(crate) async fn read_index(group: &Group) -> Result<u64> {
     let index = group.read_index().await?;
-    group.tell(index);
+    group.announce_commit(index);
     Ok(index)
 }
 
 /// Waits until this node has applied all metadata that was committed before the call.
 pub(crate) async fn sync(cluster: &ClusterView) -> Result<()> {
-    let (begun, group) = (Instant::now(), cluster.metadata.group());
+    let (started, group) = (Instant::now(), cluster.metadata.group());
     let timeout = cluster.timers.for_network(SYNC_TIMEOUT);
     let index = match group.leader() {
         Some((replica, node)) if node != cluster.node => {
             let request = message::ReadIndex { group: GroupId::Metadata.number(), to: replica.0 };
-            message::ReadIndexed::try_from(
-                cluster.pool.node(node).call(request.into(), timeout).await?,
-            )?
-            .index
+            let reply = cluster.pool.node(node).call(request.into(), timeout).await?;
+            message::ReadIndexed::try_from(reply)?.index
         }
         _ => read_index(&group).await?,
     };
     group.applied(index, timeout).await?;
     let mut confirmed = cluster.policy_confirmed.lock();
-    *confirmed = confirmed.max(Some(begun));
+    *confirmed = confirmed.max(Some(started));
     Ok(())
 }
 
@@ -109,12 +106,12 @@ pub(crate) async fn run(cluster: &ClusterView, options: &NodeOptions) {
         return;
     }
     loop {
-        let begun = Instant::now();
+        let started = Instant::now();
         let synced = cluster.state().level >= level::ACCESS_CONTROL
             && matches!(
                 tokio::time::timeout(cluster.timers.for_network(MAX_AGE), sync(cluster)).await,
                 Ok(Ok(()))
             );
-        tokio::time::sleep_until(begun + if synced { PERIOD } else { RETRY }).await;
+        tokio::time::sleep_until(started + if synced { PERIOD } else { RETRY }).await;
     }
 }

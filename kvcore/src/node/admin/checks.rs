@@ -1,6 +1,6 @@
 //! Cluster-wide checks for operators: is every replica up to date, and may a node be stopped?
 //!
-//! Both ask all members afresh. A replica counts only if its own node reports it as up to date.
+//! Both query all members each time. A replica counts only if its own node reports it as up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -22,11 +22,11 @@ use crate::raft::Group;
 use crate::rpc::{convert, message};
 use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
 
-/// A check with less time is not forwarded. Each hop halves its time, so it cannot go round in circles.
-const LEAST_FORWARDED: Duration = Duration::from_millis(500);
+/// A check with less time left is not forwarded. Each hop halves the timeout, which bounds forwarding loops.
+const MIN_FORWARD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a disk may take to complete a sync before a stop, and how often that is checked.
-const SYNC: Duration = Duration::from_millis(1500);
+/// Timeout and poll interval of the disk probe in a stop check.
+const SYNC_TIMEOUT: Duration = Duration::from_millis(1500);
 const SYNC_POLL: Duration = Duration::from_millis(10);
 
 /// Clocks that differ by more get a warning. At 300 s, nodes refuse each other.
@@ -36,9 +36,9 @@ const SKEW_WARNING: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// What is wrong, one sentence each. Empty if the cluster is healthy.
+    /// One sentence per problem. Empty if the cluster is healthy.
     pub problems: Vec<String>,
-    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
+    /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
     pub warnings: Vec<String>,
     /// The largest difference between the wall clocks of two reachable members; `None` from an older node.
     pub clock_skew_ms: Option<u64>,
@@ -53,7 +53,7 @@ impl From<message::Checked> for HealthReport {
     }
 }
 
-/// Adds what does not fail a check to its problems. Any user may read it, so it names no prefix.
+/// Builds the check's reply, adding warnings. Any user may read it, so it contains no key prefix.
 fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> message::Checked {
     let Core { cluster, quotas, .. } = core;
     let (state, skew, mut warnings) = (cluster.state(), cluster.clock_skew(), Vec::new());
@@ -79,19 +79,20 @@ fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> mess
     }
 }
 
-/// The replicas here that are up to date and can acknowledge writes.
+/// The local replicas that are up to date and can acknowledge writes.
 pub(crate) fn current(host: &Host, disk: &Disk) -> Vec<u64> {
     if disk.is_stalled() {
         return Vec::new();
     }
-    host.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
+    host.groups_matching(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
 }
 
 /// Updates a report for a stop check, by testing this node's links and its disk.
-pub(crate) async fn tested(core: &Core, mut pong: message::Pong) -> message::Pong {
-    let limit = core.cluster.timers.for_network(SYNC);
-    let (unlinked, synced) = tokio::join!(links::unlinked(&core.cluster), syncs(&core.disk, limit));
-    pong.unlinked = unlinked;
+pub(crate) async fn with_probe_results(core: &Core, mut pong: message::Pong) -> message::Pong {
+    let limit = core.cluster.timers.for_network(SYNC_TIMEOUT);
+    let (disconnected, synced) =
+        tokio::join!(links::disconnected_members(&core.cluster), syncs_in_time(&core.disk, limit));
+    pong.unlinked = disconnected;
     if !synced {
         pong.current.clear();
     }
@@ -99,11 +100,11 @@ pub(crate) async fn tested(core: &Core, mut pong: message::Pong) -> message::Pon
 }
 
 /// Whether the log completes a write in time. An idle node would not have noticed that its disk hangs.
-async fn syncs(disk: &Disk, limit: Duration) -> bool {
+async fn syncs_in_time(disk: &Disk, limit: Duration) -> bool {
     disk.storage.probe_log();
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let (elapsed, waited) = (began.elapsed(), disk.storage.log_stalled_for());
+        let (elapsed, waited) = (started.elapsed(), disk.storage.log_stalled_for());
         if waited.is_zero() || waited < elapsed {
             return true;
         }
@@ -114,28 +115,28 @@ async fn syncs(disk: &Disk, limit: Duration) -> bool {
     }
 }
 
-/// What keeps the cluster from being healthy, or from doing `without` a member.
+/// Checks cluster health or, if `without` is set, whether that member can be stopped safely.
 ///
 /// # Errors
-/// `NotFound` if `without` is no member.
+/// `NotFound` if `without` is not a member.
 pub(crate) async fn check(
     core: &Core,
     without: Option<NodeId>,
     timeout: Duration,
 ) -> Result<message::Checked> {
     let Core { cluster, host, disk, .. } = core;
-    // With a stalled disk, the metadata replica here may be out of date.
+    // With a stalled disk, the local metadata replica may be out of date.
     if disk.is_stalled() {
         let healthy =
-            cluster.vitals.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
-        let asked = message::Check { without: without.map(|node| node.0) };
-        if let Some(node) = healthy.filter(|_| timeout >= LEAST_FORWARDED)
-            && let Ok(reply) = cluster.pool.node(node).call(asked.into(), timeout / 2).await
+            cluster.peer_health.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
+        let request = message::Check { without: without.map(|node| node.0) };
+        if let Some(node) = healthy.filter(|_| timeout >= MIN_FORWARD_TIMEOUT)
+            && let Ok(reply) = cluster.pool.node(node).call(request.into(), timeout / 2).await
         {
             return message::Checked::try_from(reply);
         }
     }
-    let (pongs, state) = (survey(core, without.is_some()).await, cluster.state());
+    let (pongs, state) = (collect_reports(core, without.is_some()).await, cluster.state());
     let (metadata, mut problems) = (cluster.metadata.group(), Vec::new());
     let voting = metadata.voters().voters;
     if !metadata.has_working_leader() {
@@ -148,22 +149,18 @@ pub(crate) async fn check(
             return Err(Error::new(Kind::NotFound, "no such member").with("node", node));
         };
         problems.extend(stop_check::problems(&state, &voting, &pongs, node));
-        // Some of them keep the node from starting again.
-        let risks = risks::of_member(member, &pongs).collect();
+        // Some risks would prevent the node from restarting.
+        let risks = risks::member_warnings(member, &pongs).collect();
         return Ok(with_warnings(core, problems, risks));
     }
     let current: BTreeSet<_> =
         pongs.values().flat_map(|pong| pong.current.iter().copied().map(ReplicaId)).collect();
-    problems.extend(
-        host.replicas()
-            .iter()
-            .find_map(|replica| replica.check_restored().err())
-            .map(|error| error.to_string()),
-    );
+    let restoring = host.replicas().iter().find_map(|replica| replica.check_restored().err());
+    problems.extend(restoring.map(|error| error.to_string()));
     for member in state.active() {
         let problem = match pongs.get(&member.node) {
             None if state.is_spare(member.node) && !state.holds(member.node) => continue,
-            None => no_answer(&state, &voting, &pongs, member.node),
+            None => describe_unresponsive(&state, &voting, &pongs, member.node),
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
             Some(message::Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => {
@@ -183,13 +180,9 @@ pub(crate) async fn check(
     if pongs.values().any(|pong| pong.backs_up) {
         let allowed = level::require(state.level, level::DEPLOYS, "backup_dir");
         problems.extend(allowed.err().map(|error| error.to_string()));
-        problems.extend(
-            state
-                .backup
-                .failure
-                .iter()
-                .map(|cause| format!("the last scheduled backup failed {cause}")),
-        );
+        if let Some(cause) = &state.backup.failure {
+            problems.push(format!("the last scheduled backup failed {cause}"));
+        }
     }
     if !metadata_voters::expected(&state, &voting, &cluster.routable()).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
@@ -206,31 +199,34 @@ pub(crate) async fn check(
     Ok(with_warnings(core, problems, risks::warnings(&state, &voting, &pongs)))
 }
 
-/// The reports of the members that answer, and this node's. With `test`, each first tests its links and its disk.
-async fn survey(core: &Core, test: bool) -> BTreeMap<NodeId, message::Pong> {
+/// Collects reports from the reachable members and this node. With `test`, each first probes its links and disk.
+async fn collect_reports(core: &Core, test: bool) -> BTreeMap<NodeId, message::Pong> {
     let cluster = &core.cluster;
     let (mut pongs, own) = match test {
-        true => tokio::join!(links::survey(cluster), tested(core, own_report(core))),
+        true => {
+            tokio::join!(links::probe_members(cluster), with_probe_results(core, own_report(core)))
+        }
         false => {
             let ping = message::Ping { current: true, ..message::Ping::default() };
-            let (pongs, state) = (cluster.survey(ping).await, cluster.state());
+            let (pongs, state) = (cluster.ping_all(ping).await, cluster.state());
             let others = state.members.keys().filter(|node| **node != cluster.node);
-            let unlinked = others.filter(|node| !pongs.contains_key(node)).map(|it| it.0).collect();
-            (pongs, message::Pong { unlinked, ..own_report(core) })
+            let disconnected =
+                others.filter(|node| !pongs.contains_key(node)).map(|it| it.0).collect();
+            (pongs, message::Pong { unlinked: disconnected, ..own_report(core) })
         }
     };
     let state = cluster.state();
     for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
-        pong.current = assumed(&state, *node, pong);
+        pong.current = assumed_current(&state, *node, pong);
     }
     pongs.insert(cluster.node, own);
     pongs
 }
 
-/// What the checks need of this node's own answer to a ping, except its links.
+/// The fields of this node's ping reply that the checks need, except for links.
 fn own_report(core: &Core) -> message::Pong {
     let Core { cluster, host, disk, .. } = core;
-    let own = report::own(cluster, host, disk);
+    let own = report::local_health(cluster, host, disk);
     message::Pong {
         full: own.full,
         stalled: own.stalled,
@@ -238,16 +234,16 @@ fn own_report(core: &Core) -> message::Pong {
         bytes: own.bytes,
         closing: own.closing,
         drain_bytes: own.drain_bytes,
-        backs_up: cluster.presence.backs_up,
-        sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
+        backs_up: cluster.process.backs_up,
+        sees_other_cluster: cluster.process.sees_other_cluster.load(Ordering::Relaxed),
         relays: true,
-        risks: Some(risks::own(core)),
+        risks: Some(risks::local_risks(core)),
         ..message::Pong::default()
     }
 }
 
-/// The problem of a member that does not answer, with a remedy that can work.
-fn no_answer(
+/// Describes an unresponsive member, with an applicable remedy.
+fn describe_unresponsive(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
     pongs: &BTreeMap<NodeId, message::Pong>,
@@ -265,8 +261,8 @@ fn no_answer(
     }
 }
 
-/// A level 0 version does not report its replicas one by one. They count if all of them run.
-fn assumed(state: &State, node: NodeId, pong: &message::Pong) -> Vec<u64> {
+/// A level 0 node does not report individual replicas. They count as up to date if all are running.
+fn assumed_current(state: &State, node: NodeId, pong: &message::Pong) -> Vec<u64> {
     let hosted: Vec<_> = state.table.iter().filter_map(|(id, _)| state.hosted(id, node)).collect();
     let running = pong.replicas as usize >= hosted.len();
     let metadata = state.members.get(&node).map(|member| member.metadata);
@@ -280,7 +276,8 @@ mod tests {
 
     #[test]
     fn removal_is_suggested_only_if_it_can_work() {
-        let remedy = |it: Cluster| no_answer(&it.state, &it.voting, &it.pongs, NodeId(3));
+        let remedy =
+            |it: Cluster| describe_unresponsive(&it.state, &it.voting, &it.pongs, NodeId(3));
         assert!(remedy(Cluster::new(3, &[1, 2, 3]).down(3)).ends_with("start or remove it"));
         let no_metadata_quorum = Cluster::new(5, &[1, 4, 5]).down(2).down(3);
         let no_partition_quorum = Cluster::new(5, &[3, 4, 5]).down(3).down(4);

@@ -1,4 +1,5 @@
-//! Which members have a link to each other, according to their answers to a ping.
+//! Connectivity between members. In a ping reply, `unlinked` lists the members to which the sender has no direct
+//! connection (link).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,15 +8,14 @@ use futures::future::join_all;
 
 use crate::node::context::ClusterView;
 use crate::rpc::message::{Ping, Pong};
-use crate::types::{Bug, NodeId, planted};
+use crate::types::{Bug, NodeId, injected};
 
-/// How long a link may take to carry a ping and its answer.
-const PROBE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The members that do not answer a ping over their own link now. A link that has gone silent stays open for seconds, so
-/// the list of open links would be out of date.
-pub(crate) async fn unlinked(cluster: &ClusterView) -> Vec<u64> {
-    let (state, timeout) = (cluster.state(), cluster.timers.for_network(PROBE));
+/// The members that fail a ping over their direct link. The list of open links is not enough, because a dead link
+/// stays open for seconds.
+pub(crate) async fn disconnected_members(cluster: &ClusterView) -> Vec<u64> {
+    let (state, timeout) = (cluster.state(), cluster.timers.for_network(PROBE_TIMEOUT));
     let others = state.members.keys().filter(|node| **node != cluster.node);
     let probes = others.map(|node| async move {
         let peer = cluster.pool.node(*node);
@@ -26,40 +26,34 @@ pub(crate) async fn unlinked(cluster: &ClusterView) -> Vec<u64> {
 }
 
 /// Has every other active member test its links and report its replicas, through a relay if necessary.
-pub(super) async fn survey(cluster: &ClusterView) -> BTreeMap<NodeId, Pong> {
-    let (state, timeout) = (cluster.state(), cluster.timers.for_network(2 * PROBE));
-    let others = state.active().map(|member| member.node).filter(|node| *node != cluster.node);
-    let asked = others.map(|node| {
-        let ping = Ping { current: true, links: true, ..Ping::default() };
-        let answer = cluster.pool.node(node).call(ping.into(), timeout);
-        async move { Some((node, answer.await.ok()?.try_into().ok()?)) }
-    });
-    join_all(asked).await.into_iter().flatten().collect()
+pub(super) async fn probe_members(cluster: &ClusterView) -> BTreeMap<NodeId, Pong> {
+    let ping = Ping { current: true, links: true, ..Ping::default() };
+    cluster.ping_all_within(ping, 2 * PROBE_TIMEOUT).await
 }
 
-/// The answers of the members, this node's included.
+/// The ping replies of all members, including this node.
 #[derive(Clone, Copy)]
 pub(super) struct Links<'a>(pub(super) &'a BTreeMap<NodeId, Pong>);
 
 impl Links<'_> {
     /// Whether one of the two has answered, and neither reports the link as down.
-    pub(super) fn connect(self, one: NodeId, other: NodeId) -> bool {
+    pub(super) fn are_connected(self, one: NodeId, other: NodeId) -> bool {
         let works = |from, to: NodeId| {
             let pong = self.0.get(&from)?;
-            Some(!pong.unlinked.contains(&to.0) || planted(Bug::IgnoredLinks))
+            Some(!pong.unlinked.contains(&to.0) || injected(Bug::IgnoredLinks))
         };
         match (works(one, other), works(other, one)) {
             (None, None) => false,
-            (there, back) => there != Some(false) && back != Some(false),
+            (forward, back) => forward != Some(false) && back != Some(false),
         }
     }
 
-    /// Whether a node passes on the requests of others, and is not about to stop.
+    /// Whether a node relays requests and is not about to stop.
     pub(super) fn relays(self, node: NodeId) -> bool {
         self.0.get(&node).is_some_and(|pong| pong.relays && !pong.closing)
     }
 
-    /// Whether a node has not answered, although another reports a link to it. A version that does not relay reports no links.
+    /// Whether a node has not replied although another reports a link to it. Versions without relaying report no links.
     pub(super) fn only_others_reach(self, node: NodeId) -> bool {
         !self.0.contains_key(&node)
             && self.0.values().any(|pong| pong.relays && !pong.unlinked.contains(&node.0))

@@ -29,7 +29,7 @@ use super::context::{ClusterView, Disk};
 use super::health::report;
 use super::health::report::{Size, sizes};
 use super::host::Host;
-use super::rebalance::plan::{Proposal, decides, propose, running};
+use super::rebalance::plan::{RebalancePlan, compute_plan, quorum_reachable, running};
 use super::rebalance::{metadata_voters, spares, split_policy};
 use crate::metadata::{Change, Member, State};
 use crate::placement::{Replica, Step};
@@ -39,37 +39,39 @@ use crate::rpc::message::{self, manage};
 use crate::types::config::{Rescale, Retune};
 use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
-/// How long a member without a link may take to show that it is there.
-const DIAL: Duration = Duration::from_secs(1);
-/// For so many nodes that are not there yet a question may ask.
-const NEWCOMERS: usize = 1000;
-/// About how long a move takes however little there is to send, in seconds.
-const STEP: f64 = 0.3;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum hypothetical nodes in a plan request.
+const MAX_PLANNED_NODES: usize = 1000;
+/// Approximate fixed cost of a move.
+const MOVE_OVERHEAD_SECS: f64 = 0.3;
 
 /// Describes the node and its cluster.
 pub(super) async fn describe(
     cluster: &ClusterView,
     host: &Host,
     disk: &Disk,
-    asked: message::Describe,
+    request: message::Describe,
 ) -> Result<message::Described> {
     let (state, mut described) = (cluster.state(), message::Described::default());
     let mut report = status::report(cluster, host, disk);
     // The node may have been removed since the request was admitted.
     cluster.check_joined()?;
-    report.status.lagging += availability::unplaced(state, cluster.node).await?;
-    let sizes = if asked.ring || asked.scaling {
+    report.status.lagging += availability::unplaced_replicas(state, cluster.node).await?;
+    let sizes = if request.ring || request.scaling {
         sizes(cluster, host, disk).await
     } else {
         BTreeMap::new()
     };
-    if asked.ring {
-        let then = propose(cluster.state()).await?.then();
-        report.ring = Some(self::ring(cluster, host, disk, &report, &then, &sizes));
+    if request.ring {
+        let projected = compute_plan(cluster.state()).await?.planned_counts();
+        report.ring = Some(self::ring(cluster, host, disk, &report, &projected, &sizes));
     }
-    if asked.scaling {
-        described.scaling =
-            json(&scaling::report(&cluster.state(), &sizes, &report::vitals(cluster, host, disk)))?;
+    if request.scaling {
+        described.scaling = json(&scaling::report(
+            &cluster.state(),
+            &sizes,
+            &report::cluster_health(cluster, host, disk),
+        ))?;
     }
     Ok(message::Described { json: json(&report)?, ..described })
 }
@@ -79,24 +81,24 @@ fn ring(
     host: &Host,
     disk: &Disk,
     report: &Report,
-    then: &BTreeMap<NodeId, usize>,
+    projected: &BTreeMap<NodeId, usize>,
     sizes: &BTreeMap<PartitionId, Size>,
 ) -> RingStatus {
     let state = cluster.state();
-    let mut vitals = cluster.vitals.lock().clone();
-    vitals.insert(cluster.node, report::own(cluster, host, disk));
-    let loads = state.members.values().zip(&report.members).map(|(member, told)| {
-        let known = vitals.get(&member.node);
+    let mut reports = cluster.peer_health.lock().clone();
+    reports.insert(cluster.node, report::local_health(cluster, host, disk));
+    let loads = state.members.values().zip(&report.members).map(|(member, reported)| {
+        let known = reports.get(&member.node);
         NodeLoad {
-            id: told.id.clone(),
-            address: told.address.clone(),
-            state: told.state.clone(),
-            weight: told.weight,
-            zone: told.zone.clone(),
-            replicas: told.replicas,
-            leaders: known.map_or(told.leaders, |vitals| vitals.leaders),
-            bytes: known.map_or(0, |vitals| vitals.bytes),
-            target: then.get(&member.node).copied().unwrap_or(0),
+            id: reported.id.clone(),
+            address: reported.address.clone(),
+            state: reported.state.clone(),
+            weight: reported.weight,
+            zone: reported.zone.clone(),
+            replicas: reported.replicas,
+            leaders: known.map_or(reported.leaders, |reports| reports.leaders),
+            bytes: known.map_or(0, |reports| reports.bytes),
+            target: projected.get(&member.node).copied().unwrap_or(0),
         }
     });
     let moves = state.moves.iter().map(|(partition, step)| {
@@ -120,22 +122,22 @@ fn ring(
     }
 }
 
-/// Which moves are to come, or would be.
+/// Computes the rebalance plan for the current or a hypothetical membership.
 ///
 /// # Errors
-/// `NotFound` for one that would leave but is no member; `InvalidArgument` if nobody would be left.
+/// `NotFound` if a node to remove is not a member; `InvalidArgument` if no node would remain.
 pub(super) async fn plan(
     cluster: &ClusterView,
     host: &Host,
     disk: &Disk,
-    question: message::Plan,
+    request: message::Plan,
 ) -> Result<message::Planned> {
     let state = cluster.state();
-    let WhatIf { state: mut assumed, names } = WhatIf::of(&state, question)?;
+    let WhatIf { state: mut assumed, names } = WhatIf::of(&state, request)?;
     let mut sizes = sizes(cluster, host, disk).await;
-    let (proposal, splits, sizes) = blocking(move || {
+    let (rebalance, splits, sizes) = blocking(move || {
         let splits = split_policy::assume_all(&mut assumed, &mut sizes);
-        Ok((Proposal::of(&assumed), splits, sizes))
+        Ok((RebalancePlan::of(&assumed), splits, sizes))
     })
     .await?;
     let splits = splits.into_iter().map(|(partition, reason, bytes)| PlannedSplit {
@@ -146,7 +148,7 @@ pub(super) async fn plan(
     });
     let splits = json(&Vec::from_iter(splits))?;
     let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.to_string());
-    let steps = proposal.steps.iter().filter(|step| !state.moves.contains_key(&step.partition));
+    let steps = rebalance.steps.iter().filter(|step| !state.moves.contains_key(&step.partition));
     let planned = |step: &Step| PlannedMove {
         partition: step.partition.0,
         from: step.remove.map(name),
@@ -154,22 +156,22 @@ pub(super) async fn plan(
         bytes: step.add.and(sizes.get(&step.partition)).map_or(0, |size| size.bytes),
     };
     let moves: Vec<PlannedMove> = steps.map(planned).collect();
-    let at_once = state.tuning.moves_per_node as usize;
-    let (now, then) = (proposal.now(), proposal.then());
-    let known = state.members.keys().chain(names.keys()).chain(then.keys());
+    let concurrency = state.tuning.moves_per_node as usize;
+    let (now, projected) = (rebalance.current_counts(), rebalance.planned_counts());
+    let known = state.members.keys().chain(names.keys()).chain(projected.keys());
     let nodes: BTreeSet<NodeId> = known.copied().collect();
     let load = |node: NodeId| PlannedLoad {
         id: name(node),
         now: now.get(&node).copied().unwrap_or(0),
-        then: then.get(&node).copied().unwrap_or(0),
+        then: projected.get(&node).copied().unwrap_or(0),
     };
     let plan = Plan {
         epoch: state.epoch().0,
-        bytes: moves.iter().map(|one| one.bytes).sum(),
-        seconds: seconds(
+        bytes: moves.iter().map(|planned_move| planned_move.bytes).sum(),
+        seconds: estimate_seconds(
             cluster.reachable().len(),
             disk.move_rate(&cluster.state()),
-            at_once,
+            concurrency,
             &moves,
         ),
         nodes: nodes.into_iter().map(load).collect(),
@@ -178,37 +180,34 @@ pub(super) async fn plan(
     Ok(message::Planned { json: json(&plan)?, splits })
 }
 
-/// The metadata that a question assumes.
+/// The hypothetical metadata of a plan request.
 struct WhatIf {
     state: State,
-    /// Those that are not there yet.
+    /// Display names of the hypothetical nodes.
     names: BTreeMap<NodeId, String>,
 }
 
 impl WhatIf {
-    fn of(state: &State, question: message::Plan) -> Result<WhatIf> {
+    fn of(state: &State, request: message::Plan) -> Result<WhatIf> {
         let mut assumed = state.clone();
-        if let Some(change) = question.rescale {
+        if let Some(change) = request.rescale {
             assumed.rescale(change.into())?;
         }
-        if question.with.len() > NEWCOMERS {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "too many new nodes in the plan request",
-            )
-            .with("newcomers", question.with.len())
-            .with("limit", NEWCOMERS));
+        if request.with.len() > MAX_PLANNED_NODES {
+            return Err(Error::invalid_argument("too many new nodes in the plan request")
+                .with("newcomers", request.with.len())
+                .with("limit", MAX_PLANNED_NODES));
         }
-        for leaver in &question.without {
-            let leaver = NodeId(*leaver);
-            let Some(member) = assumed.members.get_mut(&leaver) else {
-                return Err(Error::new(Kind::NotFound, "no such member").with("node", leaver));
+        for leaving_node in &request.without {
+            let leaving_node = NodeId(*leaving_node);
+            let Some(member) = assumed.members.get_mut(&leaving_node) else {
+                return Err(Error::new(Kind::NotFound, "no such member").with("node", leaving_node));
             };
             member.leaving = true;
         }
         let mut names = BTreeMap::new();
-        for (number, newcomer) in question.with.into_iter().enumerate() {
-            // Where a node's virtual nodes are hangs on its id, which is random: these stand for any.
+        for (number, new_node) in request.with.into_iter().enumerate() {
+            // Virtual node positions depend on the node id, which is random, so any unused id will do.
             let taken = |node| state.members.contains_key(&node) || names.contains_key(&node);
             let node = (1..).map(NodeId).find(|node| !taken(*node)).unwrap_or_default();
             names.insert(node, format!("new-{}", number + 1));
@@ -220,50 +219,47 @@ impl WhatIf {
                     metadata: ReplicaId::default(),
                     leaving: false,
                     dead: false,
-                    weight_milli: newcomer.weight_milli,
-                    zone: Some(newcomer.zone).filter(|zone| !zone.is_empty()),
+                    weight_milli: new_node.weight_milli,
+                    zone: Some(new_node.zone).filter(|zone| !zone.is_empty()),
                 },
             );
         }
-        if !assumed.members.values().any(Member::stays) {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "the plan removes every node, so nobody would be left; keep at least one",
-            ));
+        if !assumed.members.values().any(Member::is_active) {
+            return Err(Error::invalid_argument("the plan removes every node; keep at least one"));
         }
         spares::assume_promoted(&mut assumed);
         Ok(WhatIf { state: assumed, names })
     }
 }
 
-/// About how long moves take, in seconds: what is sent, at the rate in bytes a second that each node sends at, and a
-/// moment for each. As many nodes send at once as replicas are on their way, if there are so many.
-fn seconds(nodes: usize, rate: u64, moves_per_node: usize, moves: &[PlannedMove]) -> f64 {
-    let bytes: u64 = moves.iter().map(|one| one.bytes).sum();
-    let mut taking: BTreeMap<&str, usize> = BTreeMap::new();
-    for to in moves.iter().filter_map(|one| one.to.as_deref()) {
-        *taking.entry(to).or_default() += 1;
+/// Estimates the duration of moves from their size, the per-node `rate` in bytes per second and a fixed cost per move.
+/// Assumes one sender per concurrent move, up to `nodes`.
+fn estimate_seconds(nodes: usize, rate: u64, moves_per_node: usize, moves: &[PlannedMove]) -> f64 {
+    let bytes: u64 = moves.iter().map(|planned_move| planned_move.bytes).sum();
+    let mut incoming: BTreeMap<&str, usize> = BTreeMap::new();
+    for to in moves.iter().filter_map(|planned_move| planned_move.to.as_deref()) {
+        *incoming.entry(to).or_default() += 1;
     }
-    let at_once: usize = taking.values().map(|taken| *taken.min(&moves_per_node)).sum();
-    let senders = nodes.min(at_once).max(1) as f64;
-    let most = taking.values().max().copied().unwrap_or(0);
-    let rounds = most.div_ceil(moves_per_node.max(1)) as f64;
-    (bytes as f64 / (senders * rate as f64)).max(rounds * STEP)
+    let concurrency: usize = incoming.values().map(|taken| *taken.min(&moves_per_node)).sum();
+    let senders = nodes.min(concurrency).max(1) as f64;
+    let max_incoming = incoming.values().max().copied().unwrap_or(0);
+    let rounds = max_incoming.div_ceil(moves_per_node.max(1)) as f64;
+    (bytes as f64 / (senders * rate as f64)).max(rounds * MOVE_OVERHEAD_SECS)
 }
 
-/// Sees to what a person asks of the cluster.
+/// Executes an administrative action.
 ///
 /// # Errors
-/// `Unsupported` for what is not known here, `NotFound`, `InvalidArgument`; as [`ClusterView::decide`].
+/// `Unsupported` for an unknown action, `NotFound`, `InvalidArgument`; as [`ClusterView::propose`].
 pub(super) async fn manage(
     cluster: &ClusterView,
-    asked: message::Manage,
+    request: message::Manage,
     timeout: Duration,
 ) -> Result<message::Managed> {
-    let change = match asked.action {
+    let change = match request.action {
         Some(manage::Action::Leave(leave)) => {
             let node = NodeId(leave.node);
-            let (state, alive) = (cluster.state(), present(cluster, timeout).await);
+            let (state, alive) = (cluster.state(), reachable_members(cluster, timeout).await);
             let voting = cluster.metadata.group().voters().voters;
             let checked =
                 tokio::task::spawn_blocking(move || check_leave(&state, &voting, node, &alive));
@@ -302,7 +298,7 @@ pub(super) async fn manage(
             let Rescale { replication_factor, auto_split, split_size } = change.into();
             let state = cluster.state();
             if replication_factor.is_some_and(|it| usize::from(it) < state.replication_factor()) {
-                scaling::check_lower_factor(&state, &present(cluster, timeout).await)?;
+                scaling::check_lower_factor(&state, &reachable_members(cluster, timeout).await)?;
             }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
@@ -316,7 +312,7 @@ pub(super) async fn manage(
             ));
         }
     };
-    cluster.decide(&change, timeout).await.map_err(|error| match &change {
+    cluster.propose(&change, timeout).await.map_err(|error| match &change {
         Change::Leave { node } | Change::CancelLeave { node } | Change::Remove { node } => {
             error.with("node", node)
         }
@@ -326,7 +322,7 @@ pub(super) async fn manage(
         Change::RequestSplit { partition } => error.with("partition", partition),
         _ => error,
     })?;
-    // The map here may be a little older than the decision.
+    // The local metadata may not include the change yet.
     let mut state = State::clone(&cluster.state());
     match change {
         Change::Tune { change } => state.tuning = state.tuning.changed(&change)?,
@@ -339,20 +335,21 @@ pub(super) async fn manage(
 }
 
 /// The reachable members. Dials the others, since a new member may have no link yet, for at most half of `timeout`.
-async fn present(cluster: &ClusterView, timeout: Duration) -> BTreeSet<NodeId> {
-    let (state, mut present) = (cluster.state(), cluster.reachable());
-    let missing = state.active().map(|it| &it.node).filter(|node| !present.contains(node));
+async fn reachable_members(cluster: &ClusterView, timeout: Duration) -> BTreeSet<NodeId> {
+    let (state, mut reachable_members) = (cluster.state(), cluster.reachable());
+    let missing =
+        state.active().map(|it| &it.node).filter(|node| !reachable_members.contains(node));
     let dials = missing.map(|node| {
         let peer = cluster.pool.node(*node);
-        async move { peer.connect(DIAL.min(timeout / 2)).await.is_ok().then_some(*node) }
+        async move { peer.connect(DIAL_TIMEOUT.min(timeout / 2)).await.is_ok().then_some(*node) }
     });
     let found = futures::future::join_all(dials).await;
-    present.extend(found.into_iter().flatten());
-    present
+    reachable_members.extend(found.into_iter().flatten());
+    reachable_members
 }
 
-/// Whether the others can take over what a member does, as they are. If not, it would wait for ever, or its groups
-/// would be left to nodes that are no majority.
+/// Checks that the reachable nodes can take over a member's replicas. Otherwise the leave would never finish, or
+/// would cost a group its quorum.
 ///
 /// # Errors
 /// `InvalidArgument` with the reason.
@@ -367,57 +364,56 @@ fn check_leave(
         .filter(|member| !alive.contains(&member.node))
         .map(|member| member.node.to_string())
         .collect();
-    // What was asked for before goes on; and nothing is in the way of who leaves when all are there.
+    // A leave is always allowed if all other members are up, or if it is already in progress.
     if down.is_empty() || state.members.get(&node).is_none_or(|member| member.leaving) {
         return Ok(());
     }
-    // Those that are down count as dead sooner or later.
-    let mut then = state.clone();
-    for member in then.members.values_mut() {
+    // Nodes that are down will eventually be declared dead.
+    let mut projected = state.clone();
+    for member in projected.members.values_mut() {
         member.dead |= !alive.contains(&member.node);
         member.leaving |= member.node == node;
     }
-    spares::assume_promoted(&mut then);
-    let voters = metadata_voters::choose(&then, voting);
-    let left = then.members.values().filter(|m| voters.contains(&m.metadata) && !m.dead).count();
+    spares::assume_promoted(&mut projected);
+    let voters = metadata_voters::choose(&projected, voting);
+    let left =
+        projected.members.values().filter(|m| voters.contains(&m.metadata) && !m.dead).count();
     let partitions = state.table.iter().map(|(partition, _)| partition);
-    let reason = partitions.zip(Proposal::of(&then).after()).find_map(|(partition, after)| {
-        let held = state.destined(partition).iter().any(|replica| replica.node == node);
-        let there = after.iter().filter(|node| alive.contains(node)).count();
-        if !held {
-            None
-        } else if after.contains(&node) {
-            Some("no other node can take its replicas")
-        } else if there * 2 <= after.len() || !decides(state, partition, alive) {
-            Some("a partition would have no majority")
-        } else {
-            None
-        }
-    });
+    let reason =
+        partitions.zip(RebalancePlan::of(&projected).after()).find_map(|(partition, after)| {
+            let held = state.target_replicas(partition).iter().any(|replica| replica.node == node);
+            let live_replicas = after.iter().filter(|node| alive.contains(node)).count();
+            if !held {
+                None
+            } else if after.contains(&node) {
+                Some("no other node can take its replicas")
+            } else if live_replicas * 2 <= after.len() || !quorum_reachable(state, partition, alive)
+            {
+                Some("a partition would have no majority")
+            } else {
+                None
+            }
+        });
     let reason = reason.or((left * 2 <= voters.len()).then_some("metadata would have no majority"));
     match reason {
         None => Ok(()),
-        Some(reason) => Err(Error::new(
-            Kind::InvalidArgument,
-            format!("the node cannot leave while others are down: {reason}; remove or restart them first"),
-        )
+        Some(reason) => Err(Error::invalid_argument(format!(
+            "the node cannot leave while others are down: {reason}; remove or restart them first"
+        ))
         .with("node", node)
         .with("down", down.join(","))),
     }
 }
 
-/// Whether the others can do without that member.
+/// Checks that a member is down and that no quorum depends on it.
 ///
 /// # Errors
 /// `InvalidArgument` with the reason if not.
 fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
     let (state, mut alive) = (cluster.state(), cluster.reachable());
     if alive.contains(&node) {
-        return Err(Error::new(
-            Kind::InvalidArgument,
-            "the node is up; use leave instead of remove",
-        )
-        .with("node", node));
+        return Err(Error::invalid_argument("the node is up; use leave instead of remove")
+            .with("node", node));
     }
     alive.retain(|node| state.members.contains_key(node));
     check_partitions(&state, node, &alive)?;
@@ -426,9 +422,7 @@ fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
         |member: &&Member| alive.contains(&member.node) && voters.contains(&member.metadata);
     let left = state.members.values().filter(votes).count();
     if left * 2 <= voters.len() {
-        return Err(Error::new(
-            Kind::InvalidArgument,
-            "the node is needed: without it the metadata group has no majority; restart the nodes that are down",
+        return Err(Error::invalid_argument("the node is needed: without it the metadata group has no majority; restart the nodes that are down",
         )
         .with("node", node)
         .with("voters", voters.len())
@@ -437,7 +431,7 @@ fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
     Ok(())
 }
 
-/// Whether the others can do without what a member holds that an empty node is to take the place of.
+/// Checks that no partition's quorum depends on a member that an empty node is about to replace.
 ///
 /// # Errors
 /// `InvalidArgument` with the reason if not.
@@ -447,11 +441,10 @@ pub(super) fn check_replacement(cluster: &ClusterView, node: NodeId) -> Result<(
     check_partitions(&state, node, &alive)
 }
 
-/// Whether each partition has a majority among those that are alive, or does not have it for the lack of that
-/// member.
+/// Checks that every voter set of a partition that includes `node` has a majority among `alive`.
 fn check_partitions(state: &State, node: NodeId, alive: &BTreeSet<NodeId>) -> Result<()> {
     for (partition, _) in state.table.iter() {
-        for replicas in state.electorates(partition) {
+        for replicas in state.voter_sets(partition) {
             if replicas.iter().all(|replica| replica.node != node) {
                 continue;
             }
@@ -463,10 +456,9 @@ fn check_partitions(state: &State, node: NodeId, alive: &BTreeSet<NodeId>) -> Re
                 }
                 _ => continue,
             };
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                format!("the node is needed: {reason}; restart the nodes that are down"),
-            )
+            return Err(Error::invalid_argument(format!(
+                "the node is needed: {reason}; restart the nodes that are down"
+            ))
             .with("node", node)
             .with("partition", partition)
             .with("replicas", replicas.len())

@@ -1,5 +1,6 @@
 use super::*;
 use crate::metadata::{Member, Move};
+use crate::node::rebalance::plan::tests::new_member;
 use crate::placement::{Assignment, Table};
 use crate::types::{Epoch, ReplicaId};
 
@@ -7,20 +8,12 @@ fn replica(id: u64) -> Replica {
     Replica { id: ReplicaId(id), node: NodeId(id) }
 }
 
-/// One partition, on these nodes, and a move of it to node 9 from the first of them.
+/// One partition on the nodes `placed`, moving from the first of them to node 9.
 fn moving(placed: &[u64], lost: bool) -> State {
     let mut state = State::default();
     state.table = Table::empty(1);
     for node in placed.iter().copied().chain([9]) {
-        let member = Member {
-            node: NodeId(node),
-            address: format!("127.0.0.1:{node}"),
-            zone: None,
-            weight_milli: 1000,
-            metadata: ReplicaId(100 + node),
-            leaving: false,
-            dead: false,
-        };
+        let member = Member { metadata: ReplicaId(100 + node), ..new_member(node) };
         state.members.insert(NodeId(node), member);
     }
     let replicas: Vec<Replica> = placed.iter().copied().map(replica).collect();
@@ -36,52 +29,51 @@ fn bound(mut state: State) -> State {
     state
 }
 
-/// Whether the others can do without that one, when these are alive.
-fn spared(state: &State, node: u64, alive: &[u64]) -> bool {
+fn can_remove(state: &State, node: u64, alive: &[u64]) -> bool {
     let alive = alive.iter().copied().map(NodeId).collect();
     check_partitions(state, NodeId(node), &alive).is_ok()
 }
 
 #[test]
-fn who_may_have_a_vote_already_is_needed_for_a_majority() {
+fn possible_voter_of_a_bound_move_counts_towards_the_quorum() {
     let state = moving(&[1, 2], false);
-    assert!(spared(&state, 9, &[1, 2]), "the group has not let it in yet");
-    assert!(!spared(&state, 1, &[2, 9]), "nor let the other one go");
+    assert!(can_remove(&state, 9, &[1, 2]), "9 is not a voter yet");
+    assert!(!can_remove(&state, 1, &[2, 9]), "1 is still a voter");
     let state = bound(state);
-    assert!(!spared(&state, 9, &[1, 2]), "it may have let it in: 2 is no majority of 2 and 9");
-    assert!(!spared(&state, 1, &[2, 9]));
+    assert!(!can_remove(&state, 9, &[1, 2]), "9 may be a voter: 2 is not a majority of 2 and 9");
+    assert!(!can_remove(&state, 1, &[2, 9]));
 
     let state = moving(&[1, 2, 3], false);
-    assert!(spared(&state, 9, &[1, 2]) && spared(&state, 3, &[1, 2]));
+    assert!(can_remove(&state, 9, &[1, 2]) && can_remove(&state, 3, &[1, 2]));
     let state = bound(state);
-    assert!(spared(&state, 9, &[1, 2, 3]) && spared(&state, 1, &[2, 3, 9]));
-    assert!(!spared(&state, 9, &[1, 2]), "1 may be out, and 2 is no majority of 2, 3 and 9");
-    assert!(!spared(&state, 3, &[1, 2]));
-    assert!(!spared(&state, 1, &[2, 3]), "nor are 2 and 3 of all four");
+    assert!(can_remove(&state, 9, &[1, 2, 3]) && can_remove(&state, 1, &[2, 3, 9]));
+    assert!(!can_remove(&state, 9, &[1, 2]), "1 may be removed: 2 is not a majority of 2, 3 and 9");
+    assert!(!can_remove(&state, 3, &[1, 2]));
+    assert!(!can_remove(&state, 1, &[2, 3]), "2 and 3 are not a majority of all four");
 }
 
 #[test]
-fn a_damaged_replica_makes_up_no_majority() {
-    assert!(spared(&moving(&[1, 2, 3], false), 3, &[1, 2]));
-    assert!(!spared(&moving(&[1, 2, 3], true), 3, &[1, 2]));
-    assert!(spared(&moving(&[1, 2, 3], true), 1, &[2, 3]));
+fn corrupt_replica_does_not_count_towards_a_majority() {
+    assert!(can_remove(&moving(&[1, 2, 3], false), 3, &[1, 2]));
+    assert!(!can_remove(&moving(&[1, 2, 3], true), 3, &[1, 2]));
+    assert!(can_remove(&moving(&[1, 2, 3], true), 1, &[2, 3]));
 }
 
 #[test]
-fn moves_take_as_long_as_those_take_that_send_at_once() {
-    let moves = |takers: usize, each: usize| -> Vec<PlannedMove> {
-        let to = |nth: usize| Some(format!("new-{}", nth % takers + 1));
+fn estimated_duration_depends_on_concurrent_senders() {
+    let moves = |targets: usize, each: usize| -> Vec<PlannedMove> {
+        let to = |nth: usize| Some(format!("new-{}", nth % targets + 1));
         let one = |nth| PlannedMove { to: to(nth), bytes: 100, ..PlannedMove::default() };
-        (0..takers * each).map(one).collect()
+        (0..targets * each).map(one).collect()
     };
-    let near = |seconds: f64, expected: f64| {
+    let assert_near = |seconds: f64, expected: f64| {
         assert!((seconds - expected).abs() < 1e-9, "{seconds}, not {expected}");
     };
-    near(seconds(10, 10, 1, &moves(1, 8)), 80.0);
-    near(seconds(10, 10, 4, &moves(1, 8)), 20.0);
-    near(seconds(10, 10, 1, &moves(2, 4)), 40.0);
-    near(seconds(3, 10, 8, &moves(1, 9)), 30.0);
-    // However little there is to send, each takes a moment.
-    near(seconds(10, 1_000_000, 2, &moves(1, 8)), 4.0 * STEP);
-    near(seconds(10, 10, 1, &[]), 0.0);
+    assert_near(estimate_seconds(10, 10, 1, &moves(1, 8)), 80.0);
+    assert_near(estimate_seconds(10, 10, 4, &moves(1, 8)), 20.0);
+    assert_near(estimate_seconds(10, 10, 1, &moves(2, 4)), 40.0);
+    assert_near(estimate_seconds(3, 10, 8, &moves(1, 9)), 30.0);
+    // Even a tiny move has a fixed cost.
+    assert_near(estimate_seconds(10, 1_000_000, 2, &moves(1, 8)), 4.0 * MOVE_OVERHEAD_SECS);
+    assert_near(estimate_seconds(10, 10, 1, &[]), 0.0);
 }

@@ -15,7 +15,7 @@ pub struct RingStatus {
     pub partitions: u16,
     /// Replicas of each partition, given enough nodes.
     pub replication_factor: u8,
-    /// The members, by their ids.
+    /// The members, ordered by id.
     pub nodes: Vec<NodeLoad>,
     /// The moves in progress, ordered by partition.
     pub moves: Vec<MoveStatus>,
@@ -94,7 +94,7 @@ pub struct PlannedMove {
 /// A node's replica count before and after a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedLoad {
-    /// The node, `new-1` for the first newcomer.
+    /// The node, `new-1` for the first hypothetical node.
     pub id: String,
     /// Current replicas, counting moves in progress as complete.
     pub now: usize,
@@ -117,10 +117,10 @@ impl Default for Newcomer {
     }
 }
 
-/// Reads what another node told.
+/// Parses a JSON report from another node.
 ///
 /// # Errors
-/// `Unsupported` if it does not parse: the other side is of another version.
+/// `Unsupported` if it does not parse, which indicates a version mismatch.
 pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| {
         Error::new(
@@ -131,11 +131,11 @@ pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     })
 }
 
-/// As JSON.
+/// Encodes a report as JSON.
 ///
 /// # Errors
 /// `Internal` if it cannot be encoded.
-pub(crate) fn json<T: Serialize>(told: &T) -> Result<bytes::Bytes> {
-    let json = serde_json::to_vec(told);
+pub(crate) fn json<T: Serialize>(report: &T) -> Result<bytes::Bytes> {
+    let json = serde_json::to_vec(report);
     json.map(Into::into).map_err(|error| Error::internal("cannot encode the report").because(error))
 }

@@ -1,6 +1,6 @@
-//! What does not affect service yet, but needs attention: the warnings of `health`, and the metrics for the same alerts.
+//! Risks that do not affect service yet: the warnings of `health`, and the metrics for the same alerts.
 //!
-//! Anybody may read them on the status page, so they name no prefix, user or file.
+//! The status page shows them without authentication, so they contain no prefix, user or file name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,8 +22,8 @@ const CA_DAYS: i64 = 30;
 /// How long a refusal by a quota is reported.
 const RECENT: Duration = Duration::from_secs(60);
 
-/// The risks that only this node knows of. Its own clock decides when it considers its certificate expired.
-pub(crate) fn own(core: &Core) -> Risks {
+/// This node's local risks. Certificate expiry is measured by its own clock.
+pub(crate) fn local_risks(core: &Core) -> Risks {
     let tls = core.cluster.pool.security().tls.as_ref();
     let (certificate, ca) = tls.map(|tls| tls.expiry()).unwrap_or_default();
     let now = core.cluster.pool.wall_ms() / 1000;
@@ -39,16 +39,16 @@ pub(crate) fn own(core: &Core) -> Risks {
     }
 }
 
-/// The voters of a partition or, without one, of the metadata group.
+/// The voters of a partition, or of the metadata group if `partition` is `None`.
 pub(crate) struct Voters {
     partition: Option<PartitionId>,
     replicas: Vec<Replica>,
 }
 
 impl Voters {
-    /// Those of every group. `voting` are the voters of the metadata group.
+    /// The voters of every group. `voting` are the voters of the metadata group.
     pub(crate) fn all(state: &State, voting: &BTreeSet<ReplicaId>) -> Vec<Voters> {
-        // A removed member votes until the group has changed. The default id is that of no node.
+        // A removed member votes until the group's membership changes. The default id matches no node.
         let voter = |id: &ReplicaId| {
             let member = state.members.values().find(|member| member.metadata == *id);
             Replica { id: *id, node: member.map(|member| member.node).unwrap_or_default() }
@@ -67,7 +67,7 @@ impl Voters {
         working.saturating_sub(self.replicas.len() / 2 + 1)
     }
 
-    /// A zone that has several voters, and without which the others are no quorum. Members without a zone share none.
+    /// A zone with several voters whose loss would break the quorum. Members without a zone are independent.
     pub(crate) fn critical_zone<'a>(&self, state: &'a State) -> Option<&'a str> {
         let zones =
             self.replicas.iter().filter_map(|it| state.members.get(&it.node)?.zone.as_deref());
@@ -92,7 +92,7 @@ pub(super) fn warnings(
         ));
     }
     let pairs = pongs.keys().copied().array_combinations();
-    let mut cut = pairs.filter(|&[one, other]| !Links(pongs).connect(one, other));
+    let mut cut = pairs.filter(|&[one, other]| !Links(pongs).are_connected(one, other));
     if let Some([one, other]) = cut.next() {
         let more = match cut.count() {
             0 => String::new(),
@@ -104,12 +104,12 @@ pub(super) fn warnings(
     }
     warnings.extend(ignored_leader_zone(state, pongs));
     warnings.extend(missing_revocations(pongs));
-    warnings.extend(state.active().flat_map(|member| of_member(member, pongs)));
+    warnings.extend(state.active().flat_map(|member| member_warnings(member, pongs)));
     warnings
 }
 
-/// The warnings for the risks that a member reports of itself.
-pub(super) fn of_member(
+/// The warnings for a member's self-reported risks.
+pub(super) fn member_warnings(
     member: &Member,
     pongs: &BTreeMap<NodeId, Pong>,
 ) -> impl Iterator<Item = String> {
@@ -135,13 +135,13 @@ fn ignored_leader_zone(state: &State, pongs: &BTreeMap<NodeId, Pong>) -> Option<
     })
 }
 
-/// Lists are not replicated, so a revocation holds only on the nodes that were given it.
+/// Revocation lists are not replicated, so each applies only on the nodes where it is installed.
 fn missing_revocations(pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
     let counts = pongs.iter().filter_map(|(node, pong)| Some((pong.risks.as_ref()?.revoked, node)));
-    let ((least, lacking), (most, knowing)) = counts.minmax().into_option()?;
+    let ((least, outdated_node), (most, current_node)) = counts.minmax().into_option()?;
     (least < most).then(|| {
         format!(
-            "node {lacking} refuses fewer revoked certificates than node {knowing} ({least} and {most}); install the latest revocation list on every node"
+            "node {outdated_node} refuses fewer revoked certificates than node {current_node} ({least} and {most}); install the latest revocation list on every node"
         )
     })
 }

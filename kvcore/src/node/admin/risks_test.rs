@@ -1,33 +1,33 @@
 use super::*;
 use crate::node::admin::stop_check::tests::Cluster;
 
-fn warned(cluster: &Cluster) -> Vec<String> {
+fn warnings_of(cluster: &Cluster) -> Vec<String> {
     warnings(&cluster.state, &cluster.voting, &cluster.pongs)
 }
 
 #[track_caller]
 fn assert_one(cluster: &Cluster, words: &[&str]) {
-    let warnings = warned(cluster);
+    let warnings = warnings_of(cluster);
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(words.iter().all(|word| warnings[0].contains(word)), "{warnings:?}");
 }
 
 #[test]
 fn no_failure_tolerated_has_the_remedy_for_its_cause() {
-    assert_eq!(warned(&Cluster::new(3, &[1, 2, 3])), [""; 0]);
+    assert_eq!(warnings_of(&Cluster::new(3, &[1, 2, 3])), [""; 0]);
     let all = "by the metadata group and partitions: 0;";
     assert_one(&Cluster::new(1, &[1]), &[all, "three nodes"]);
     assert_one(&Cluster::new(2, &[1, 2]), &[all, "three nodes"]);
     assert_one(&Cluster::new(3, &[1, 2, 3]).down(3), &[all, "stop no node"]);
     assert_one(&Cluster::new(4, &[2, 3, 4]).down(1), &["by the metadata group;"]);
-    assert_eq!(warned(&Cluster::new(5, &[1, 2, 3, 4, 5]).down(5)), [""; 0]);
+    assert_eq!(warnings_of(&Cluster::new(5, &[1, 2, 3, 4, 5]).down(5)), [""; 0]);
     let mut cluster = Cluster::new(3, &[1, 2]);
     cluster.state.config.replication_factor = 2;
     assert_one(&cluster, &["by partitions: 0;", "--replication-factor 3"]);
 }
 
 #[test]
-fn a_zone_is_named_if_the_other_voters_are_no_quorum() {
+fn zone_is_reported_if_its_loss_breaks_a_quorum() {
     let zoned = |zones: &[&str], holders: &[u64]| {
         let mut cluster = Cluster::new(zones.len() as u64, holders);
         for (member, zone) in cluster.state.members.values_mut().zip(zones) {
@@ -35,9 +35,9 @@ fn a_zone_is_named_if_the_other_voters_are_no_quorum() {
         }
         cluster
     };
-    assert_eq!(warned(&zoned(&["a", "b", "c"], &[1, 2, 3])), [""; 0]);
-    assert_eq!(warned(&zoned(&["a", "", ""], &[1, 2, 3])), [""; 0]);
-    assert_eq!(warned(&zoned(&["a", "b", "c", "a", "b"], &[1, 2, 3, 4, 5])), [""; 0]);
+    assert_eq!(warnings_of(&zoned(&["a", "b", "c"], &[1, 2, 3])), [""; 0]);
+    assert_eq!(warnings_of(&zoned(&["a", "", ""], &[1, 2, 3])), [""; 0]);
+    assert_eq!(warnings_of(&zoned(&["a", "b", "c", "a", "b"], &[1, 2, 3, 4, 5])), [""; 0]);
     assert_one(&zoned(&["a", "b", "a"], &[1, 2, 3]), &["\"a\"", "metadata group and partitions"]);
     assert_one(&zoned(&["a", "b", "c", "b"], &[1, 2, 3, 4]), &["\"b\"", "for partitions: 0;"]);
     assert_one(&zoned(&["\x1b"; 3], &[1, 2, 3]), &["\"\\u{1b}\""]);
@@ -47,7 +47,7 @@ fn a_zone_is_named_if_the_other_voters_are_no_quorum() {
 fn a_revocation_that_a_node_lacks_is_reported() {
     let mut cluster = Cluster::new(3, &[1, 2, 3]);
     cluster.pong(1).risks = Some(Risks { revoked: 2, ..Risks::default() });
-    assert_eq!(warned(&cluster), [""; 0], "older versions report no risks");
+    assert_eq!(warnings_of(&cluster), [""; 0], "older versions report no risks");
     cluster.pong(3).risks = Some(Risks { revoked: 1, ..Risks::default() });
     assert_one(&cluster, &["3 refuses fewer", "(1 and 2)"]);
 }
@@ -71,7 +71,7 @@ fn the_risks_of_a_node_are_reported_with_its_address() {
         let (certificate_seconds_left, ca_seconds_left) = (Some(certificate), Some(ca));
         with(Risks { certificate_seconds_left, ca_seconds_left, ..Risks::default() })
     };
-    assert_eq!(warned(&left(14 * DAY, 30 * DAY)), [""; 0]);
+    assert_eq!(warnings_of(&left(14 * DAY, 30 * DAY)), [""; 0]);
     assert_one(&left(14 * DAY - 1, i64::MAX), &["127.0.0.1:2 has a certificate", "in 13 days"]);
     assert_one(&left(1, i64::MAX), &["within 1 h"]);
     assert_one(&left(i64::MIN, i64::MAX), &["has expired"]);

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::ring_status::Plan;
 use crate::metadata::State;
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
 use crate::node::rebalance::{skew, split_policy};
 use crate::types::config::Scaling;
-use crate::types::{Error, Kind, NodeId, PartitionId, Result};
+use crate::types::{Error, NodeId, PartitionId, Result};
 
-/// A partition is hot above this many times the requests that its width would get of an even load.
-const HOT: u64 = 2;
+/// A partition is hot if its share of requests exceeds its share of the token space by this factor.
+const HOT_FACTOR: u64 = 2;
 
 /// The partitions and their splits, as the responding node sees them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct ScalingStatus {
     pub settings: Scaling,
     /// The partitions, in token order.
     pub partitions: Vec<PartitionStatus>,
-    /// The splits in progress, and then those that wait.
+    /// The splits in progress, followed by the pending ones.
     pub splits: Vec<SplitStatus>,
 }
 
@@ -35,7 +35,7 @@ pub struct ScalingStatus {
 pub struct PartitionStatus {
     /// Its number.
     pub partition: u16,
-    /// The root partition that it is, or is a part of.
+    /// Its root partition, which may be itself.
     pub root: u16,
     /// Its fraction of the token space.
     pub share: f64,
@@ -47,21 +47,21 @@ pub struct PartitionStatus {
     pub bytes: u64,
     /// Operations per second at its leader, over about the last six seconds.
     pub requests_per_second: u64,
-    /// Whether it gets at least 200 operations per second, and more than twice its share of all.
+    /// Whether it gets at least 200 operations per second, and more than twice its share of the total.
     pub hot: bool,
 }
 
-/// A split that is in progress or waits.
+/// A running or pending split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SplitStatus {
     /// The partition.
     pub partition: u16,
-    /// The two that replace it.
+    /// Its two children.
     pub into: Vec<u16>,
-    /// `waiting`, `copying`, or `finishing` once those two serve.
+    /// `waiting`, `copying`, or `finishing` once the children serve requests.
     pub stage: String,
-    /// Why it has not begun; `None` if it has, or is about to. After a cancellation that takes 30 s.
+    /// Why it has not started; `None` if it has, or is about to. A cancelled split restarts after 30 s.
     pub waiting_for: Option<String>,
     /// Approximate stored bytes of the partition.
     pub bytes: u64,
@@ -86,7 +86,7 @@ pub struct ScalingPlan {
 pub struct PlannedSplit {
     /// The partition.
     pub partition: u16,
-    /// The two that replace it.
+    /// Its two children.
     pub into: Vec<u16>,
     /// `requested`, `size`, or `nodes` for the number of nodes.
     pub reason: String,
@@ -100,7 +100,7 @@ pub(super) fn check_lower_factor(state: &State, reachable: &BTreeSet<NodeId>) ->
         None => Ok(()),
         Some(down) => {
             let message = "cannot lower the replication factor while a node is down; restart or remove it first";
-            Err(Error::new(Kind::InvalidArgument, message).with("node", down.node))
+            Err(Error::invalid_argument(message).with("node", down.node))
         }
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn children(state: &State, partition: PartitionId) -> Vec<u16> {
 pub(super) fn report(
     state: &State,
     sizes: &BTreeMap<PartitionId, Size>,
-    vitals: &BTreeMap<NodeId, Vitals>,
+    reports: &BTreeMap<NodeId, NodeHealth>,
 ) -> ScalingStatus {
     let layout = &state.table.layout;
     let size = |id: PartitionId| sizes.get(&id).copied().unwrap_or_default();
@@ -127,7 +127,7 @@ pub(super) fn report(
             nodes: placed.replicas.iter().map(|replica| replica.node.to_string()).collect(),
             bytes,
             requests_per_second: requests,
-            hot: requests >= skew::LEAST_RATE && requests * u64::from(divisor) > HOT * total,
+            hot: requests >= skew::MIN_RATE && requests * u64::from(divisor) > HOT_FACTOR * total,
         }
     });
     let status = |id: PartitionId, stage: &str, waiting_for| SplitStatus {
@@ -141,7 +141,7 @@ pub(super) fn report(
     let running = (state.scale.splits.iter())
         .map(|(id, split)| status(*id, if split.sealed { "finishing" } else { "copying" }, None));
     let waiting = split_policy::wanted(state, sizes).into_iter().map(|(id, _)| {
-        let obstacle = split_policy::obstacle(state, id, sizes.get(&id), vitals);
+        let obstacle = split_policy::blocker(state, id, sizes.get(&id), reports);
         status(id, "waiting", obstacle.map(|it| it.text))
     });
     ScalingStatus {

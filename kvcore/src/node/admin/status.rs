@@ -7,8 +7,7 @@ use super::ring_status::RingStatus;
 use crate::metadata::Member;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
-use crate::node::rebalance::plan::decides;
-use crate::node::storage::space::Level;
+use crate::node::rebalance::plan::quorum_reachable;
 use crate::raft::Voters;
 use crate::types::PartitionId;
 
@@ -23,7 +22,7 @@ pub struct Status {
     pub address: String,
     /// The library's version.
     pub version: String,
-    /// The epoch of the placement the node knows.
+    /// The placement epoch on this node.
     pub epoch: u64,
     /// Partitions of the cluster. Splits add to them.
     pub partitions: u16,
@@ -35,7 +34,7 @@ pub struct Status {
     pub leaders: usize,
     /// Partitions for which this node reaches no leader with a quorum.
     pub leaderless: usize,
-    /// Replicas of this node that it has not received yet, that do not run, or that have not applied all that is committed.
+    /// Replicas of this node that are missing, stopped or behind the commit index.
     pub lagging: usize,
     /// Replica moves in progress in the cluster.
     pub moves: usize,
@@ -52,7 +51,7 @@ pub struct Status {
     /// Whether the node is leaving the cluster.
     #[serde(default)]
     pub leaving: bool,
-    /// The node that leads the metadata group, as far as this one knows.
+    /// The last known leader of the metadata group.
     #[serde(default)]
     pub metadata_leader: Option<String>,
     /// Snapshot bytes received since the node started.
@@ -71,7 +70,7 @@ pub struct Status {
     pub stuck: Vec<u16>,
 }
 
-/// One member of the cluster, as the answering node sees it.
+/// One member of the cluster, as the responding node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// The member's id.
@@ -91,14 +90,14 @@ pub struct MemberStatus {
     pub leaders: usize,
 }
 
-/// A node's answer to "describe yourself": what travels as JSON.
+/// The JSON reply to a `Describe` request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     /// The node and its cluster.
     pub status: Status,
     /// The members.
     pub members: Vec<MemberStatus>,
-    /// The ring, if it was asked for.
+    /// The ring, if requested.
     #[serde(default)]
     pub ring: Option<RingStatus>,
 }
@@ -108,7 +107,7 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
     let state = cluster.state();
     let reachable = cluster.reachable();
     let replicas = host.replicas();
-    let well = replicas.iter().filter(|replica| {
+    let healthy = replicas.iter().filter(|replica| {
         let health = replica.group().health();
         health.running && health.caught_up && replica.group().votes()
     });
@@ -117,8 +116,7 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
     let routable = cluster.routable();
     let led = replicas.iter().filter(|replica| replica.group().leads());
     let led: Vec<Voters> = led.map(|replica| replica.group().voters()).collect();
-    let stuck = |partition: &PartitionId| !decides(&state, *partition, &routable);
-    let wanted = state.replication_factor();
+    let stuck = |partition: &PartitionId| !quorum_reachable(&state, *partition, &routable);
 
     let status = Status {
         node: cluster.node.to_string(),
@@ -131,16 +129,12 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
         replicas: replicas.len(),
         leaders: led.len(),
         leaderless: availability::leaderless(cluster, host).len(),
-        lagging: hosted.count().saturating_sub(well.count()),
+        lagging: hosted.count().saturating_sub(healthy.count()),
         moves: state.moves.len(),
-        under_replicated: state
-            .table
-            .iter()
-            .filter(|(partition, _)| state.sound(*partition) < wanted)
-            .count(),
+        under_replicated: availability::under_replicated(&state).count(),
         durable: state.config.durable,
-        damaged: host.damage().all().len(),
-        full: disk.space.level() > Level::Plenty,
+        damaged: host.corruption().all().len(),
+        full: disk.is_full(),
         leaving: state.members.get(&cluster.node).is_some_and(|me| me.leaving),
         metadata_leader: cluster.metadata.group().leader().map(|(_, node)| node.to_string()),
         snapshot_bytes_received: disk.storage.staging().received(),
@@ -151,7 +145,7 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
     let members = state.members.values().map(|member| MemberStatus {
         id: member.node.to_string(),
         address: member.address.clone(),
-        state: standing(member, reachable.contains(&member.node)).to_owned(),
+        state: member_state(member, reachable.contains(&member.node)).to_owned(),
         weight: f64::from(member.weight_milli) / 1000.0,
         zone: member.zone.clone(),
         replicas: state.table.replicas_on(member.node),
@@ -160,8 +154,8 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
     Report { status, members: members.collect(), ring: None }
 }
 
-/// How a member is, in a word.
-pub(crate) fn standing(member: &Member, reachable: bool) -> &'static str {
+/// The value of [`MemberStatus::state`].
+pub(crate) fn member_state(member: &Member, reachable: bool) -> &'static str {
     match (reachable, member.leaving, member.dead) {
         (_, _, true) => "dead",
         (false, _, _) => "down",

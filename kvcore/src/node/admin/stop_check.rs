@@ -1,6 +1,6 @@
 //! Decides whether a member may stop, from the replicas and links that the members report.
 //!
-//! A group serves if some node has direct links to a quorum of its up-to-date voters. These then reach each other, at
+//! A group works if some node has direct links to a quorum of its up-to-date voters. These then reach each other, at
 //! worst through that node, so whichever has the longest log can be elected. It is not enough that one voter reaches a
 //! quorum through several relays: a voter with a longer log would refuse it, and might reach no quorum itself.
 
@@ -14,7 +14,7 @@ use crate::metadata::State;
 use crate::rpc::message::Pong;
 use crate::types::{NodeId, ReplicaId};
 
-/// Why `node` must not stop. `voting` are the voters of the metadata group.
+/// The reasons why `node` must not stop. `voting` are the voters of the metadata group.
 pub(super) fn problems(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
@@ -24,7 +24,7 @@ pub(super) fn problems(
     let links = Links(pongs);
     let remains = |other, pong: &Pong| other != node && !pong.closing;
     let (before, after) = (Quorums::new(links, |_, _| true), Quorums::new(links, remains));
-    // A full disk takes no writes. A group that cannot write anyway loses nothing, and its nodes may have to restart to get space.
+    // A full disk rejects writes. If a group cannot write anyway, allow the stop: adding space may need a restart.
     let writes_before = Quorums::new(links, |_, pong| !pong.full);
     let writes_after = Quorums::new(links, |other, pong| remains(other, pong) && !pong.full);
     let stops_writes =
@@ -35,7 +35,7 @@ pub(super) fn problems(
         problems.push("the metadata group would have no quorum".into());
     }
     let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
-        state.electorates(*id).iter().any(|voters| {
+        state.voter_sets(*id).iter().any(|voters| {
             let ids = Vec::from_iter(voters.iter().map(|voter| voter.id));
             let affected = voters.iter().any(|voter| voter.node == node) || before.exist(&ids);
             (affected && !after.exist(&ids)) || stops_writes(&ids)
@@ -69,11 +69,12 @@ pub(super) fn problems(
 fn only_relayed_by(state: &State, links: Links, node: NodeId) -> Option<[NodeId; 2]> {
     links.0.get(&node).filter(|pong| pong.relays)?;
     let others = || state.active().map(|member| member.node).filter(|other| *other != node);
-    let linked = Vec::from_iter(others().filter(|other| links.connect(node, *other)));
+    let linked = Vec::from_iter(others().filter(|other| links.are_connected(node, *other)));
     linked.into_iter().array_combinations().find(|&[one, other]| {
-        let relays =
-            |via| links.relays(via) && links.connect(via, one) && links.connect(via, other);
-        !links.connect(one, other) && !others().any(relays)
+        let relays = |via| {
+            links.relays(via) && links.are_connected(via, one) && links.are_connected(via, other)
+        };
+        !links.are_connected(one, other) && !others().any(relays)
     })
 }
 
@@ -96,7 +97,7 @@ impl<'a> Quorums<'a> {
     fn exist(&self, voters: &[ReplicaId]) -> bool {
         let holders = Vec::from_iter(voters.iter().filter_map(|id| self.holders.get(id).copied()));
         let reaches_quorum = |node: &NodeId| {
-            let linked = holders.iter().filter(|holder| self.links.connect(*node, **holder));
+            let linked = holders.iter().filter(|holder| self.links.are_connected(*node, **holder));
             linked.count() * 2 > voters.len()
         };
         let relays = self.nodes.iter().filter(|node| self.links.relays(**node));

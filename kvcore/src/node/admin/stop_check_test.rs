@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::rebalance::plan::tests::settled;
+use crate::node::rebalance::plan::tests::balanced_cluster;
 use crate::placement::Replica;
 
 /// Members 1 and up, of which the first three vote in the metadata group, and one partition.
@@ -11,7 +11,7 @@ pub(in crate::node::admin) struct Cluster {
 
 impl Cluster {
     pub(in crate::node::admin) fn new(members: u64, holders: &[u64]) -> Cluster {
-        let mut state = settled(members, 1);
+        let mut state = balanced_cluster(members, 1);
         let replica = |node: &u64| Replica { id: ReplicaId(100 + node), node: NodeId(*node) };
         state.table.partitions[0].replicas = holders.iter().map(replica).collect();
         let pong = |node| Pong { relays: true, current: vec![node, 100 + node], ..Pong::default() };
@@ -23,7 +23,7 @@ impl Cluster {
         self.pongs.get_mut(&NodeId(node)).unwrap()
     }
 
-    /// Only the first of each pair reports it.
+    /// Cuts connections. Only the first node of each pair reports the other as disconnected (`unlinked`).
     pub(in crate::node::admin) fn cut(mut self, links: &[(u64, u64)]) -> Cluster {
         links.iter().for_each(|(from, to)| self.pong(*from).unlinked.push(*to));
         self
@@ -46,7 +46,7 @@ impl Cluster {
 }
 
 #[test]
-fn the_node_between_two_others_must_stay_whichever_reports_the_cut() {
+fn only_relay_must_stay_whichever_side_reports_the_cut() {
     assert_eq!(Cluster::new(3, &[1, 2, 3]).may_stop(), [1, 2, 3]);
     for cut in [(1, 3), (3, 1)] {
         let cluster = Cluster::new(3, &[1, 2, 3]).cut(&[cut]);
@@ -77,7 +77,7 @@ fn a_node_without_a_replica_must_stay_if_a_quorum_depends_on_its_links() {
 }
 
 #[test]
-fn a_partition_that_has_no_quorum_anyway_keeps_only_its_holders() {
+fn partition_without_quorum_blocks_stopping_only_its_hosts() {
     assert_eq!(Cluster::new(6, &[4, 5, 6]).down(5).down(6).may_stop(), [1, 2, 3]);
 }
 

@@ -21,7 +21,7 @@ use crate::types::{Error, Kind, Result};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct UpgradeStatus {
-    /// The level in force.
+    /// The active level.
     pub level: u32,
     /// Every member, without dead ones that hold no replica.
     pub members: Vec<MemberLevel>,
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     timeout: Duration,
 ) -> Result<message::Upgraded> {
     let state = cluster.state();
-    let pongs = cluster.survey(message::Ping::default()).await;
+    let pongs = cluster.ping_all(message::Ping::default()).await;
     let members = state.active().map(|member| MemberLevel {
         id: member.node.to_string(),
         address: member.address.clone(),
@@ -80,10 +80,9 @@ pub(crate) async fn run(
 fn check_support(member: &MemberLevel, needed: u32) -> Result<()> {
     let error = match member.supported {
         Some(level) if level >= needed => return Ok(()),
-        Some(_) => Error::new(
-            Kind::InvalidArgument,
-            "a member runs an older version; upgrade it before finalizing",
-        ),
+        Some(_) => {
+            Error::invalid_argument("a member runs an older version; upgrade it before finalizing")
+        }
         None => Error::new(
             Kind::Unavailable,
             "a member does not answer; start or remove it before finalizing",
@@ -95,7 +94,7 @@ fn check_support(member: &MemberLevel, needed: u32) -> Result<()> {
 async fn raise(cluster: &ClusterView, disk: &Disk, state: &State, timeout: Duration) -> Result<()> {
     // Their directories cannot be locked, so they must not return.
     for member in state.members.values().filter(|member| state.is_replaced(member)) {
-        cluster.decide(&Change::Remove { node: member.node }, timeout).await?;
+        cluster.propose(&Change::Remove { node: member.node }, timeout).await?;
         tracing::info!(node = %member.node, "removed a dead member without replicas");
     }
     let members: Vec<_> = state.active().map(|member| member.node).collect();
@@ -105,7 +104,7 @@ async fn raise(cluster: &ClusterView, disk: &Disk, state: &State, timeout: Durat
         others.map(|node| cluster.pool.node(*node).call(request.into(), timeout)).collect();
     prepare(disk, SUPPORTED).await?;
     futures::future::try_join_all(prepared).await?;
-    cluster.decide(&Change::Raise { level: SUPPORTED, members }, timeout).await?;
+    cluster.propose(&Change::Raise { level: SUPPORTED, members }, timeout).await?;
     tracing::info!(level = SUPPORTED, "upgrade finalized");
     Ok(())
 }
@@ -116,13 +115,13 @@ pub(crate) async fn prepare(disk: &Disk, level: FeatureLevel) -> Result<()> {
     blocking(move || storage.raise_level(level)).await
 }
 
-/// Checks that the cluster has reached a feature's level, and returns the level in force.
+/// Checks that the cluster has reached a feature's level, and returns the active level.
 pub(crate) async fn require_level(
     cluster: &ClusterView,
     Feature(needed, name): Feature,
 ) -> Result<FeatureLevel> {
     if cluster.state().level < needed {
-        // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
+        // The upgrade may have just been finalized. Without a metadata quorum, use the local level.
         drop(access::sync(cluster).await);
     }
     // A node that has no metadata yet does not know the level.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::Presence;
+use super::ProcessState;
 use super::leader_backoff::LeaderBackoff;
 use super::round_trips::RoundTrips;
 use crate::metadata::{Change, Decision, Metadata, State};
@@ -18,30 +18,30 @@ use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
 /// A node's health report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Vitals {
+pub(crate) struct NodeHealth {
     /// Whether its disk is full.
     pub(crate) full: bool,
     /// Whether its disk has stalled.
     pub(crate) stalled: bool,
-    /// Replicas that run.
+    /// The number of running replicas.
     pub(crate) replicas: usize,
-    /// Replicas that lead.
     pub(crate) leaders: usize,
-    /// About what its replicas take.
+    /// The approximate size of its replicas.
     pub(crate) bytes: u64,
-    /// What is free on its disk, beyond what it holds back; None in memory.
-    pub(crate) room: Option<u64>,
-    /// For a node in memory, what is free below its limit.
-    pub(crate) memory_room: u64,
+    /// Free disk space beyond the reserve; `None` for an in-memory node.
+    pub(crate) free_bytes: Option<u64>,
+    /// For an in-memory node, the free bytes below its memory limit.
+    pub(crate) free_memory: u64,
     /// The partitions whose replica there has no working leader.
     pub(crate) leaderless: Vec<u32>,
-    /// How far its wall clock is ahead of this node's at least, in milliseconds.
+    /// A lower bound on how far its wall clock is ahead of this node's.
     pub(crate) clock_offset_ms: i64,
     /// The sizes of the prefixes with quotas, in the partitions that it leads.
     pub(crate) prefix_sizes: Vec<message::PrefixSize>,
     /// This and the later fields are described in [`message::Pong`].
     pub(crate) uptime: Option<Duration>,
     pub(crate) first_start: bool,
+    /// It started without replicas and is not ready yet, so it can replace a member that is down.
     pub(crate) newcomer: bool,
     pub(crate) leaving: bool,
     pub(crate) closing: bool,
@@ -51,7 +51,7 @@ pub(crate) struct Vitals {
     pub(crate) leader_zone: String,
 }
 
-impl Vitals {
+impl NodeHealth {
     /// Whether the node has run so briefly that it may be a script, or in a crash loop.
     pub(crate) fn is_new(&self, state: &State) -> bool {
         self.uptime.is_some_and(|uptime| uptime < state.tuning.probation())
@@ -67,9 +67,9 @@ pub(crate) struct ClusterView {
     pub(crate) timers: Timers,
     pub(crate) pool: Pool,
     pub(crate) metadata: Metadata,
-    pub(crate) presence: Presence,
+    pub(crate) process: ProcessState,
     /// The latest health report of each member with a link.
-    pub(crate) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
+    pub(crate) peer_health: Mutex<BTreeMap<NodeId, NodeHealth>>,
     /// The members that failed too recently to be given leadership.
     pub(crate) leader_backoff: Mutex<LeaderBackoff>,
     pub(crate) round_trips: Mutex<RoundTrips>,
@@ -96,7 +96,7 @@ impl ClusterView {
 
     /// The other members that report a stalled disk.
     pub(crate) fn stalled_peers(&self) -> BTreeSet<NodeId> {
-        self.vitals.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
+        self.peer_health.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
     }
 
     /// The known round-trip times to the members with which this node shares a partition.
@@ -116,7 +116,7 @@ impl ClusterView {
 
     /// The largest difference between the wall clocks of this node and the members with a link.
     pub(crate) fn clock_skew(&self) -> Duration {
-        let offsets = self.vitals.lock().values().fold((0, 0), |(least, most), it| {
+        let offsets = self.peer_health.lock().values().fold((0, 0), |(least, most), it| {
             (it.clock_offset_ms.min(least), it.clock_offset_ms.max(most))
         });
         Duration::from_millis(offsets.1.abs_diff(offsets.0))
@@ -126,13 +126,13 @@ impl ClusterView {
     /// ages even if the clocks were ahead when it was taken.
     pub(crate) fn last_backup_ms(&self) -> Option<u64> {
         let recorded = self.state().last_backup_ms?;
-        let mut seen = self.presence.backup_seen.lock();
+        let mut seen = self.process.backup_seen.lock();
         seen.take_if(|(earlier, _)| *earlier != recorded);
         let known_for = seen.get_or_insert((recorded, Instant::now())).1.elapsed();
         Some(recorded.min(self.pool.time().now_ms().saturating_sub(convert::millis(known_for))))
     }
 
-    /// The answer to an operation that was executed here.
+    /// Builds the response to a locally executed operation.
     pub(crate) fn executed(&self, result: Option<executed::Result>) -> message::Executed {
         message::Executed { epoch: self.state().epoch().0, result, ..Default::default() }
     }
@@ -144,7 +144,7 @@ impl ClusterView {
         reachable
     }
 
-    /// The members that calls get to, directly or through a relay, and this node.
+    /// The members reachable directly or through a relay, and this node.
     pub(crate) fn routable(&self) -> BTreeSet<NodeId> {
         let mut routable = self.reachable();
         routable
@@ -155,43 +155,52 @@ impl ClusterView {
     /// The members that an optional change may count on: they have a link and are not closing. A relay does not count,
     /// because it is still offered for a moment after a member has stopped.
     pub(crate) fn up(&self) -> BTreeSet<NodeId> {
-        let (mut up, vitals) = (self.reachable(), self.vitals.lock());
-        up.retain(|node| !vitals.get(node).is_some_and(|it| it.closing));
+        let (mut up, health) = (self.reachable(), self.peer_health.lock());
+        up.retain(|node| !health.get(node).is_some_and(|it| it.closing));
         up
     }
 
     /// The reachable members that run replicas or hold none, and this node. A node that cannot open its storage is
     /// reachable too, but does not serve.
     pub(crate) fn serving(&self) -> BTreeSet<NodeId> {
-        let (state, vitals) = (self.state(), self.vitals.lock().clone());
+        let (state, health) = (self.state(), self.peer_health.lock().clone());
         let holds = |node: &NodeId| {
             state.table.iter().any(|(partition, _)| state.hosted(partition, *node).is_some())
         };
         let serves =
-            |node: &NodeId| vitals.get(node).is_some_and(|own| own.replicas > 0 || !holds(node));
+            |node: &NodeId| health.get(node).is_some_and(|own| own.replicas > 0 || !holds(node));
         let mut serving = self.reachable();
         serving.retain(|node| *node == self.node || serves(node));
         serving
     }
 
     /// The other reachable members whose disks are not full.
-    pub(crate) fn roomy(&self) -> BTreeSet<NodeId> {
-        let mut roomy = self.pool.linked().borrow().clone();
-        let vitals = self.vitals.lock();
-        let full = |node: &NodeId| vitals.get(node).is_some_and(|vitals| vitals.full);
-        roomy.retain(|node| *node != self.node && !full(node));
-        roomy
+    pub(crate) fn peers_with_space(&self) -> BTreeSet<NodeId> {
+        let mut with_space = self.pool.linked().borrow().clone();
+        let health = self.peer_health.lock();
+        let full = |node: &NodeId| health.get(node).is_some_and(|health| health.full);
+        with_space.retain(|node| *node != self.node && !full(node));
+        with_space
     }
 
-    /// Sends a ping to every other active member, and returns the answers that came in time.
-    pub(crate) async fn survey(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
-        let (state, timeout) = (self.state(), self.timers.for_network(Duration::from_secs(1)));
+    /// Pings every other active member, and returns the responses that arrive in time.
+    pub(crate) async fn ping_all(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
+        self.ping_all_within(ping, Duration::from_secs(1)).await
+    }
+
+    /// As [`Self::ping_all`], with a timeout that is scaled to the network.
+    pub(crate) async fn ping_all_within(
+        &self,
+        ping: message::Ping,
+        timeout: Duration,
+    ) -> BTreeMap<NodeId, message::Pong> {
+        let (state, timeout) = (self.state(), self.timers.for_network(timeout));
         let others = state.active().map(|member| member.node).filter(|node| *node != self.node);
-        let asked = others.map(|node| {
-            let answer = self.pool.node(node).call(ping.clone().into(), timeout);
-            async move { Some((node, answer.await.ok()?.try_into().ok()?)) }
+        let requests = others.map(|node| {
+            let response = self.pool.node(node).call(ping.clone().into(), timeout);
+            async move { Some((node, response.await.ok()?.try_into().ok()?)) }
         });
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+        futures::future::join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// The error of a call to a group's leader. If that node is gone, the group may have lost its quorum.
@@ -202,14 +211,14 @@ impl ClusterView {
         }
     }
 
-    /// Gets a change decided, here or at the node that leads the metadata group.
+    /// Commits a metadata change, forwarding it to the metadata leader if necessary.
     ///
     /// # Errors
-    /// `Unavailable` if nobody is known to lead it; else as [`Metadata::decide`].
-    pub(crate) async fn decide(&self, change: &Change, timeout: Duration) -> Result<Decision> {
+    /// `Unavailable` if no leader is known; otherwise as [`Metadata::decide`].
+    pub(crate) async fn propose(&self, change: &Change, timeout: Duration) -> Result<Decision> {
         if self.metadata.group().leads() {
-            let decided = tokio::time::timeout(timeout, self.metadata.decide(change)).await;
-            return decided.unwrap_or_else(|_| {
+            let result = tokio::time::timeout(timeout, self.metadata.decide(change)).await;
+            return result.unwrap_or_else(|_| {
                 Err(Error::new(
                     Kind::Timeout,
                     "timed out waiting for the metadata change to commit",
@@ -219,13 +228,11 @@ impl ClusterView {
         }
         let leader = match self.metadata.group().leader() {
             Some((_, node)) if node != self.node => node,
-            _ => {
-                return Err(Error::no_leader("the metadata group has no leader"));
-            }
+            _ => return Err(Error::no_leader("the metadata group has no leader")),
         };
         let propose = message::Propose { command: change.encode()? };
-        let answer = self.pool.node(leader).call(request::Body::Propose(propose), timeout).await;
-        match answer.map_err(|error| self.leader_failed(leader, error))? {
+        let response = self.pool.node(leader).call(request::Body::Propose(propose), timeout).await;
+        match response.map_err(|error| self.leader_failed(leader, error))? {
             reply::Body::Proposed(proposed) => Decision::decode(&proposed.outcome)?.into_result(),
             _ => Err(Error::internal("unexpected reply type for a change")),
         }

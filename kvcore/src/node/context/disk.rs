@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::metadata::State;
 use crate::node::storage::Storage;
-use crate::node::storage::space::Space;
+use crate::node::storage::space::{Level, Space};
 
 /// The rate limit while ephemeral members are being replaced: in effect none.
 const FULL_SPEED: u64 = 2 << 30;
@@ -19,6 +19,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Whether free space is so low that the node rejects writes.
+    pub(crate) fn is_full(&self) -> bool {
+        self.space.level() > Level::Plenty
+    }
+
     /// Whether the disk has stopped completing log writes.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stalled.load(Ordering::Relaxed)

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::types::{Bug, NodeId, planted};
+use crate::types::{Bug, NodeId, injected};
 
-const FIRST: Duration = Duration::from_secs(5);
-const LONGEST: Duration = Duration::from_secs(320);
-/// A node that has been healthy for this long starts at [`FIRST`] again.
-const RESET: Duration = Duration::from_secs(900);
+const MIN_DELAY: Duration = Duration::from_secs(5);
+const MAX_DELAY: Duration = Duration::from_secs(320);
+/// A node that has been healthy for this long starts at [`MIN_DELAY`] again.
+const RESET_AFTER: Duration = Duration::from_secs(900);
 
-/// What one node has seen of its peers.
+/// The failure history of this node's peers.
 #[derive(Default)]
 pub(crate) struct LeaderBackoff {
     /// For each node that has failed recently: when it was last seen failing, and for how long it must then be healthy.
@@ -30,7 +30,7 @@ impl LeaderBackoff {
         linked: &BTreeSet<NodeId>,
         stalled: &BTreeSet<NodeId>,
     ) {
-        self.delays.retain(|node, (seen, _)| is_member(node) && seen.elapsed() < RESET);
+        self.delays.retain(|node, (seen, _)| is_member(node) && seen.elapsed() < RESET_AFTER);
         let (before, now) =
             (std::mem::replace(&mut self.healthy, linked - stalled), Instant::now());
         for (node, (seen, delay)) in &mut self.delays {
@@ -38,11 +38,11 @@ impl LeaderBackoff {
                 && now - std::mem::replace(seen, now) >= *delay
                 && before.contains(node)
             {
-                *delay = (2 * *delay).clamp(FIRST, LONGEST);
+                *delay = (2 * *delay).clamp(MIN_DELAY, MAX_DELAY);
             }
         }
         for node in before.difference(&self.healthy).chain(stalled) {
-            let first = if stalled.contains(node) { FIRST } else { Duration::ZERO };
+            let first = if stalled.contains(node) { MIN_DELAY } else { Duration::ZERO };
             let (_, delay) = self.delays.entry(*node).or_insert((now, first));
             *delay = first.max(*delay);
         }
@@ -51,10 +51,10 @@ impl LeaderBackoff {
     /// Whether the node may get its leaderships back.
     pub(crate) fn allows(&self, node: NodeId) -> bool {
         self.delays.get(&node).is_none_or(|(seen, delay)| seen.elapsed() >= *delay)
-            || planted(Bug::NoLeaderBackoff)
+            || injected(Bug::NoLeaderBackoff)
     }
 
-    /// Orders the candidates when a leader must go, the best one highest. A node that has failed recently is the last choice.
+    /// Ranks a leadership transfer target; higher is better. A node that failed recently ranks lowest.
     pub(crate) fn rank(&self, node: NodeId, preferred: Option<NodeId>) -> impl Ord + use<> {
         (self.allows(node), preferred == Some(node))
     }
@@ -66,7 +66,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Has a healthy node fail for ten seconds, and returns the seconds until it may lead again.
+    /// Fails a healthy node for ten seconds, and returns the seconds until it may lead again.
     async fn fail(backoff: &mut LeaderBackoff, stalls: bool) -> u64 {
         let (node, none) = (BTreeSet::from([NodeId(1)]), BTreeSet::new());
         let during = if stalls { &node } else { &none };
@@ -90,7 +90,7 @@ mod tests {
         backoff.update(|_| true, &[preferred, other].into(), &[preferred].into());
         let rank = |node| backoff.rank(node, Some(preferred));
         assert!(rank(preferred) < rank(other));
-        tokio::time::advance(FIRST).await;
+        tokio::time::advance(MIN_DELAY).await;
         assert!(rank(preferred) > rank(other));
     }
 
@@ -101,7 +101,7 @@ mod tests {
             for expected in [0, 5, 10, 20, 40, 80, 160, 320, 320].into_iter().skip(stalls.into()) {
                 assert_eq!(fail(&mut backoff, stalls).await, expected);
             }
-            tokio::time::advance(RESET).await;
+            tokio::time::advance(RESET_AFTER).await;
         }
     }
 }

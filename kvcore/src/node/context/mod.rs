@@ -1,4 +1,4 @@
-//! The parts of a running node. A function takes the parts that it uses, so its signature says what it may touch.
+//! The parts of a running node. A function takes the parts that it uses, so its signature shows its dependencies.
 //!
 //! - [`ClusterView`]: the metadata, the other members and the links to them.
 //! - [`Host`]: the local replicas.
@@ -12,7 +12,7 @@ mod cluster_view;
 mod departure;
 mod disk;
 mod leader_backoff;
-mod presence;
+mod process_state;
 mod round_trips;
 
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(super) use self::cluster_view::{ClusterView, Vitals};
+pub(super) use self::cluster_view::{ClusterView, NodeHealth};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
-pub(super) use self::presence::Presence;
+pub(super) use self::process_state::ProcessState;
 pub(super) use self::round_trips::NEAR;
 use super::compaction::Compaction;
 use super::host::Host;
@@ -34,7 +34,7 @@ use super::pinned_views::PinnedViews;
 use super::poll_rate::PollRate;
 use super::quotas::QuotaUsage;
 use super::sampler::Sampler;
-use crate::types::Seam;
+use crate::types::Environment;
 use crate::types::config::NodeOptions;
 
 /// All parts of a node. Only start-up, request dispatch, the requests of operators and the metrics scrape use it.
@@ -53,10 +53,10 @@ pub(super) struct Core {
     /// Held while an operator's query reads the engine, so that such queries occupy one thread.
     pub(super) inspecting: tokio::sync::Mutex<()>,
     pub(super) counters: Counters,
-    pub(super) seam: Seam,
+    pub(super) env: Environment,
 }
 
-/// What it takes to run any key-value request. Transactions, leases and requests to split partitions issue further
+/// The parts needed to run any key-value request. Transactions, leases and requests to split partitions issue further
 /// requests, so they need all of it. Other code takes single parts.
 pub(super) struct KvService {
     pub(super) options: Arc<NodeOptions>,
@@ -66,10 +66,10 @@ pub(super) struct KvService {
     pub(super) outbox: Outbox,
     /// Leases that leaders here have ended because they were not renewed.
     pub(super) leases_expired: AtomicU64,
-    pub(super) seam: Seam,
+    pub(super) env: Environment,
 }
 
-/// What the node records for the metrics and for `health`.
+/// Counters for the metrics and for `health`.
 #[derive(Default)]
 pub(super) struct Counters {
     /// How often a replica here has become a leader.

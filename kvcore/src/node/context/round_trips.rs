@@ -11,10 +11,10 @@ use crate::types::NodeId;
 pub(crate) const NEAR: Duration = Duration::from_millis(2);
 /// Pings within this time are one sample. Changes of the metadata cause bursts of them.
 const SPACING: Duration = Duration::from_millis(400);
-/// The samples that count, about 10 s of them.
+/// The number of samples kept, about 10 s.
 const WINDOW: usize = 20;
 /// Fewer samples than this show only that a member is near, because they may all have been delayed.
-const SAMPLES: usize = 6;
+const MIN_SAMPLES: usize = 6;
 
 /// A member keeps its estimate while it is down, so that its restart moves no leaders.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl RoundTrips {
             .iter()
             .map(|it| it.1)
             .min()
-            .filter(|least| *least <= NEAR || samples.len() >= SAMPLES)
+            .filter(|least| *least <= NEAR || samples.len() >= MIN_SAMPLES)
     }
 
     pub(crate) fn retain(&mut self, is_member: impl Fn(&NodeId) -> bool) {
@@ -52,10 +52,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_lasting_delay_between_idle_nodes_is_distance() {
+    async fn only_a_sustained_delay_between_idle_nodes_raises_the_estimate() {
         let (mut trips, node) = (RoundTrips::default(), NodeId(1));
         for (pings, pause, ms, busy, expected) in [
-            (SAMPLES - 2, SPACING, 30, false, None),
+            (MIN_SAMPLES - 2, SPACING, 30, false, None),
             (1, SPACING, 1, false, Some(1)),
             (10 * WINDOW, Duration::ZERO, 30, false, Some(1)),
             (10 * WINDOW, SPACING, 30, true, Some(1)),

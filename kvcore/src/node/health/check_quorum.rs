@@ -1,5 +1,5 @@
-//! CheckQuorum: a leader steps down when no quorum responds. Otherwise a follower that still hears
-//! from it would refuse to vote for another. This also ends a stalled leadership transfer, since a
+//! CheckQuorum: a leader steps down when no quorum responds. Otherwise a follower that still gets its
+//! heartbeats would refuse to vote for another. This also ends a stalled leadership transfer, since a
 //! transfer stops the heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,9 @@ use crate::node::context::{ClusterView, Counters};
 use crate::node::host::Host;
 use crate::raft::Group;
 
-/// The least time between two checks; else half an election timeout.
+/// Checks run every half election timeout, but at least this far apart.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Failed checks in a row after which a leader steps down. They are counted, so that a pause of this process is only one.
+/// Consecutive failed checks after which a leader steps down. A pause of this process counts as only one.
 const MISSES: u32 = 3;
 /// The same for a new leader, whose followers first have to sync its vote.
 const FIRST_MISSES: u32 = 8;
@@ -28,7 +28,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters)
     loop {
         host.pause(period).await;
         let before = std::mem::take(&mut misses);
-        let led = host.groups_that(Group::leads);
+        let led = host.groups_matching(Group::leads);
         let now: BTreeSet<_> =
             led.iter().filter_map(|group| Some((group.tag().group, group.leads_in()?))).collect();
         counters.elections_won.fetch_add(now.difference(&terms).count() as u64, Ordering::Relaxed);
@@ -57,25 +57,18 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::Node;
-    use crate::node::service::dispatch::tests::seam;
-    use crate::types::config::NodeConfig;
+    use crate::node::service::dispatch::tests::start_node;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_transfer_to_a_stopped_node_expires() {
-        let mut config = NodeConfig::default();
-        config.founding.partitions = Some(1);
-        let first = Node::start(config.clone(), seam()).await.unwrap();
-        config.join = vec![first.address().into()];
-        let stopped = Node::start(config, seam()).await.unwrap();
-        let (group, target) = (
-            first.core.cluster.metadata.group(),
-            stopped.core.cluster.metadata.group().tag().replica,
-        );
+        let first = start_node(1, &[]).await;
+        let stopped = start_node(1, &[first.address()]).await;
+        let group = first.core.cluster.metadata.group();
+        let target = stopped.core.cluster.metadata.group().tag().replica;
         stopped.stop().await.unwrap();
         // No other node can start an election, so the leader must end the transfer itself.
         let term = group.leads_in().unwrap();
-        group.hand_over(target).await.unwrap();
+        group.transfer_leadership(target).await.unwrap();
         let expired = async {
             while group.leads_in() == Some(term) {
                 group.changed(PERIOD).await;

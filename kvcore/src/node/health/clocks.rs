@@ -7,14 +7,14 @@ use crate::node::host::Host;
 use crate::rpc::message;
 
 const PERIOD: Duration = Duration::from_millis(500);
-/// A time counts as ahead of cluster time from this many milliseconds on. Deadlines have room for far more.
+/// A time counts as ahead of cluster time beyond this offset. Deadlines tolerate far more.
 const AHEAD_MS: u64 = 10_000;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     loop {
         update(cluster, host);
-        // This notes when a new backup became known.
+        // Called for its side effect: it records when a new backup was first seen.
         cluster.last_backup_ms();
         host.pause(PERIOD).await;
     }

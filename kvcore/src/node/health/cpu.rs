@@ -10,24 +10,24 @@ use crate::types::os;
 
 /// The cumulative times at the last measurement.
 #[derive(Default)]
-pub(super) struct Meter {
-    /// What the runtime counts. That leaves out the wait for a core after a wake-up.
+pub(super) struct CpuMeter {
+    /// Busy time as measured by the runtime. It excludes the wait for a core after a wake-up.
     busy: Duration,
-    /// What the system counts for each thread that has been seen as a worker.
+    /// Runnable time of each known worker thread, as measured by the OS.
     runnable: BTreeMap<i32, Option<Duration>>,
     idle: Option<Duration>,
 }
 
-impl Meter {
-    /// Notes that the calling thread is a worker.
-    pub(super) fn note_worker(&mut self) {
+impl CpuMeter {
+    /// Registers the calling thread as a worker.
+    pub(super) fn register_worker(&mut self) {
         if let Some(thread) = os::thread_id() {
             self.runnable.entry(thread).or_default();
         }
     }
 
-    /// The load in the time that has passed since the last call. May block.
-    pub(super) fn measure(&mut self, runtime: &Handle, passed: Duration) -> CpuLoad {
+    /// The load since the last call. May block.
+    pub(super) fn measure(&mut self, runtime: &Handle, elapsed: Duration) -> CpuLoad {
         let metrics = runtime.metrics();
         let workers = metrics.num_workers();
         let total: Duration = (0..workers).map(|nth| metrics.worker_total_busy_duration(nth)).sum();
@@ -38,9 +38,9 @@ impl Meter {
             last.is_some()
         });
         CpuLoad {
-            busy_percent: percent(busy.max(runnable), passed * workers as u32),
+            busy_percent: percent(busy.max(runnable), elapsed * workers as u32),
             idle_core: advance(&mut self.idle, os::idle_time())
-                .is_none_or(|idle| idle >= passed / 2),
+                .is_none_or(|idle| idle >= elapsed / 2),
         }
     }
 }

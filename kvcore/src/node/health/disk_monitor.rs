@@ -4,43 +4,43 @@ use std::time::Duration;
 
 use crate::node::context::{Departed, Departure, Disk};
 use crate::node::host::Host;
-use crate::node::storage::space::Keeper;
+use crate::node::storage::space::SpaceMonitor;
 use crate::types::Error;
 
-/// How often the room is looked at. What is agreed on between two looks at a disk that has just filled up
-/// must fit into tables in memory, or reads would wait for it as well.
+/// The poll interval. Entries committed between two polls of a disk that has just filled up must fit in the
+/// memtables, or reads would stall too.
 const PERIOD: Duration = Duration::from_millis(50);
-/// How often while the room is ample. Should somebody else allocate all of it at once, what is agreed on until the next look
-/// still fits into a table.
-const CALM: Duration = Duration::from_millis(200);
-/// Room is ample with more than so many bytes: no disk is written to as fast as that.
-const AMPLE: u64 = 4 * 1024 * 1024 * 1024;
+/// The poll interval with ample space. Even if another process allocates all of it at once, the entries committed
+/// until the next poll fit in one memtable.
+const SLOW_PERIOD: Duration = Duration::from_millis(200);
+/// Free space above this is ample: no disk can write that much between two polls.
+const AMPLE_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Runs until it is dropped. Stops the node if its directory is no longer in place.
-pub(crate) async fn run(host: &Host, disk: &Disk, departed: &Departed, mut keeper: Keeper) {
+pub(crate) async fn run(host: &Host, disk: &Disk, departed: &Departed, mut monitor: SpaceMonitor) {
     if disk.storage.directory().is_none() {
         return;
     }
     loop {
         let full = disk.storage.log_is_full();
         let storage = disk.storage.clone();
-        let looked = tokio::task::spawn_blocking(move || {
+        let polled = tokio::task::spawn_blocking(move || {
             storage.check_in_place()?;
-            keeper.fit(&storage);
-            keeper.look(full);
-            Ok::<_, Error>(keeper)
+            monitor.fit(&storage);
+            monitor.poll(full);
+            Ok::<_, Error>(monitor)
         });
-        keeper = match looked.await {
-            Ok(Ok(keeper)) => keeper,
+        monitor = match polled.await {
+            Ok(Ok(monitor)) => monitor,
             Ok(Err(lost)) => {
                 departed.send_replace(Some(Departure::Damaged(lost.to_string())));
                 return;
             }
-            // Only the end of the node ends it.
+            // The node is shutting down.
             Err(_) => return,
         };
-        let ample = disk.space.room().is_some_and(|room| room > AMPLE);
-        let pause = if ample { host.pause(CALM) } else { tokio::time::sleep(PERIOD) };
+        let ample = disk.space.free_bytes().is_some_and(|free_bytes| free_bytes > AMPLE_BYTES);
+        let pause = if ample { host.pause(SLOW_PERIOD) } else { tokio::time::sleep(PERIOD) };
         pause.await;
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::node::context::Disk;
 use crate::node::host::Host;
 use crate::types::config::Timers;
-use crate::types::{Bug, planted};
+use crate::types::{Bug, injected};
 
 const PERIOD: Duration = Duration::from_millis(500);
-/// The shortest wait that counts as a stall; else two election timeouts.
+/// A wait counts as a stall after two election timeouts, but no earlier than this.
 const STALL: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped.
@@ -23,7 +23,7 @@ pub(crate) async fn run(host: &Host, disk: &Disk, timers: &Timers) {
         host.pause(PERIOD).await;
         let waited = disk.storage.log_stalled_for();
         // Two samples, so that a pause of this process is not taken for a stall.
-        let stalled = waited >= limit && before >= PERIOD && !planted(Bug::IgnoredStall);
+        let stalled = waited >= limit && before >= PERIOD && !injected(Bug::IgnoredStall);
         before = waited;
         match (disk.stalled.swap(stalled, Ordering::Relaxed), stalled) {
             (false, true) => tracing::warn!(

@@ -19,10 +19,10 @@ use crate::partition::Replica;
 use crate::raft::Group;
 use crate::types::{GroupId, NodeId, ReplicaId};
 
-/// How often it is looked whether a lease has run out.
+/// How often lease expiry is checked.
 const PERIOD: Duration = Duration::from_millis(50);
-/// How long a replica that asked waits before it asks again.
-const REST: Duration = Duration::from_millis(600);
+/// The minimum time between two campaigns of a replica.
+const CAMPAIGN_COOLDOWN: Duration = Duration::from_millis(600);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
@@ -32,7 +32,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     let between_candidates = cluster.timers.heartbeat.max(2 * PERIOD);
     let mut linked = cluster.pool.linked();
     let mut lost = BTreeMap::<NodeId, Instant>::new();
-    let mut asked = BTreeMap::<GroupId, Instant>::new();
+    let mut campaigned = BTreeMap::<GroupId, Instant>::new();
     loop {
         let state = cluster.state();
         let reachable = cluster.reachable();
@@ -40,8 +40,8 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         lost = gone
             .map(|node| (*node, lost.get(node).copied().unwrap_or_else(Instant::now)))
             .collect();
-        asked.retain(|_, since| since.elapsed() < REST);
-        // When each other member counts as failed, unless it is heard from before.
+        campaigned.retain(|_, since| since.elapsed() < CAMPAIGN_COOLDOWN);
+        // When a member will count as failed, unless a message from it arrives first.
         let fails_at = |node: &NodeId| match lost.get(node) {
             Some(since) => Some(*since + lease),
             None => Some(cluster.pool.node(*node).last_received()? + silence),
@@ -50,7 +50,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         let next =
             others.filter_map(fails_at).min().unwrap_or_else(|| host.pause(silence).deadline());
         if next > Instant::now() {
-            // The channel ends with the node.
+            // The channel closes on shutdown.
             if let Ok(Err(_)) = tokio::time::timeout_at(next, linked.changed()).await {
                 return;
             }
@@ -61,7 +61,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         let metadata = cluster.metadata.group().clone();
         if leader(cluster, &metadata)
             .filter(expired)
-            .is_some_and(|it| first_of_members(cluster, it))
+            .is_some_and(|it| is_first_metadata_candidate(cluster, it))
         {
             orphaned.push(metadata);
         }
@@ -76,10 +76,10 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         }
         for group in orphaned {
             let id = group.tag().group;
-            if asked.contains_key(&id) {
+            if campaigned.contains_key(&id) {
                 continue;
             }
-            asked.insert(id, Instant::now());
+            campaigned.insert(id, Instant::now());
             if let Err(error) = group.campaign().await {
                 tracing::debug!(group = %id, %error, "cannot start an election");
             }
@@ -88,14 +88,14 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     }
 }
 
-/// The node that leads a group, as far as the replica here knows, unless that is this one.
+/// The group's known leader, unless it is this node.
 fn leader(cluster: &ClusterView, group: &Group) -> Option<NodeId> {
     let (_, node) = group.leader()?;
     (node != cluster.node).then_some(node)
 }
 
-/// Whether this node is the first of the metadata group's voters that can be reached, the failed leader aside.
-fn first_of_members(cluster: &ClusterView, leader: NodeId) -> bool {
+/// Whether this node is the first reachable metadata voter, excluding the failed leader.
+fn is_first_metadata_candidate(cluster: &ClusterView, leader: NodeId) -> bool {
     let (state, mut reachable) = (cluster.state(), cluster.reachable());
     reachable.remove(&leader);
     let voters = cluster.metadata.group().voters().voters;
@@ -104,16 +104,16 @@ fn first_of_members(cluster: &ClusterView, leader: NodeId) -> bool {
         .values()
         .filter(|member| reachable.contains(&member.node) && voters.contains(&member.metadata))
         .min_by_key(|member| member.metadata)
-        .is_some_and(|heir| heir.node == cluster.node)
+        .is_some_and(|candidate| candidate.node == cluster.node)
 }
 
-/// How many reachable voters campaign before this replica. `None` if it is no voter.
+/// How many reachable voters campaign before this replica. `None` if it is not a voter.
 fn rank(cluster: &ClusterView, replica: &Replica) -> Option<u32> {
     let (state, reachable) = (cluster.state(), cluster.reachable());
     let assignment = state.table.assignment(replica.partition())?;
-    let lives = |heir: &ReplicaId| {
-        assignment.replicas.iter().any(|one| one.id == *heir && reachable.contains(&one.node))
+    let is_reachable = |candidate: &ReplicaId| {
+        assignment.replicas.iter().any(|one| one.id == *candidate && reachable.contains(&one.node))
     };
-    let mut candidates = replica.group().heirs().into_iter().filter(lives);
+    let mut candidates = replica.group().successors().into_iter().filter(is_reachable);
     candidates.position(|it| it == replica.id())?.try_into().ok()
 }

@@ -1,4 +1,4 @@
-//! Keeps a link to every other member, to track which are reachable.
+//! Keeps a link (an RPC connection) to every other member, to track which are reachable.
 //!
 //! Over these links a restarted node announces its current address. Members also report a full
 //! disk, so that they are not given more partitions to lead, and tell a removed node of its
@@ -11,52 +11,51 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use crate::metadata::Change;
-use crate::node::context::{ClusterView, Departed, Departure, Disk, Vitals};
+use crate::node::context::{ClusterView, Departed, Departure, Disk, NodeHealth};
 use crate::node::host::Host;
 use crate::rpc::message::{self, reply, request};
 use crate::types::NodeId;
 
 /// How often members without a link are dialled.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long a change of address may take to be decided.
-const DECIDE: Duration = Duration::from_secs(2);
-/// How long a member may take to say how it is.
-const PING: Duration = Duration::from_secs(1);
-/// Pings may queue at a node whose workers are busy for this many percent of the time.
-const BUSY: u32 = 70;
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pings may queue at a node whose workers are busy for this percentage of the time.
+const BUSY_PERCENT: u32 = 70;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, departed: &Departed) {
-    let mut told = BTreeMap::<NodeId, String>::new();
+    let mut known_addresses = BTreeMap::<NodeId, String>::new();
     let mut watch = cluster.metadata.watch();
     let mut links = cluster.pool.linked();
     loop {
         let state = cluster.state();
         for member in state.members.values().filter(|member| member.node != cluster.node) {
-            // An address is passed on once, when the map changes: what a node says of itself over
-            // its link may be newer than the map.
-            if told.get(&member.node) != Some(&member.address) {
-                if told.contains_key(&member.node) || cluster.pool.address(member.node).is_none() {
+            // Update the pool only when the metadata changes: the address from a handshake may be newer.
+            if known_addresses.get(&member.node) != Some(&member.address) {
+                if known_addresses.contains_key(&member.node)
+                    || cluster.pool.address(member.node).is_none()
+                {
                     cluster.pool.set_address(member.node, &member.address);
                 }
-                told.insert(member.node, member.address.clone());
+                known_addresses.insert(member.node, member.address.clone());
             }
         }
         let linked = cluster.reachable();
         let missing = state.members.keys().filter(|node| !linked.contains(node));
         missing.for_each(|node| cluster.pool.node(*node).dial());
-        ask(cluster, host, departed).await;
+        ping_peers(cluster, host, departed).await;
         cluster.round_trips.lock().retain(|node| state.members.contains_key(node));
         disk.storage.staging().set_rate(disk.move_rate(&cluster.state()));
         let moved =
             state.members.get(&cluster.node).is_some_and(|me| me.address != cluster.address);
         if moved {
             let change = Change::Readdress { node: cluster.node, address: cluster.address.clone() };
-            if let Err(error) = cluster.decide(&change, DECIDE).await {
+            if let Err(error) = cluster.propose(&change, PROPOSE_TIMEOUT).await {
                 tracing::debug!(%error, "the address change is not committed yet");
             }
         }
-        // The map is watched only for being newer; a closed watch ends with the node.
+        // The channels close only on shutdown, so errors are ignored.
         tokio::select! {
             _ = watch.changed() => {}
             _ = links.changed() => {}
@@ -65,39 +64,41 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, departe
     }
 }
 
-/// Asks every member with a link how it is. One that does not answer is left as it was: its link says
-/// whether it is there.
-async fn ask(cluster: &ClusterView, host: &Host, departed: &Departed) {
+/// Fetches the health report of every linked member. One that does not respond keeps its last report, since the
+/// link determines reachability.
+async fn ping_peers(cluster: &ClusterView, host: &Host, departed: &Departed) {
     let linked = cluster.pool.linked().borrow().clone();
     let (sent_ms, sent) = (cluster.pool.wall_ms(), tokio::time::Instant::now());
     let round_trips = cluster.metadata.group().leads();
-    let asked = linked.iter().map(|node| {
+    let requests = linked.iter().map(|node| {
         let ping = request::Body::Ping(message::Ping { round_trips, ..message::Ping::default() });
-        let answer = cluster.pool.node(*node).call(ping, PING);
-        async move { (*node, answer.await) }
+        let response = cluster.pool.node(*node).call(ping, PING_TIMEOUT);
+        async move { (*node, response.await) }
     });
-    let mut answers: FuturesUnordered<_> = asked.collect();
-    while let Some((node, answer)) = answers.next().await {
-        let unlinked = match &answer {
+    let mut responses: FuturesUnordered<_> = requests.collect();
+    while let Some((node, response)) = responses.next().await {
+        // The members to which this peer has no connection, and so cannot relay.
+        let disconnected = match &response {
             Ok(reply::Body::Pong(pong)) if pong.relays => {
                 Some(pong.unlinked.iter().copied().map(NodeId).collect())
             }
             _ => None,
         };
-        cluster.pool.set_relay(node, unlinked);
-        if let Ok(reply::Body::Pong(pong)) = answer {
+        cluster.pool.set_relay(node, disconnected);
+        if let Ok(reply::Body::Pong(pong)) = response {
             cluster.pool.time().learn_from_member(node, &pong, sent.elapsed());
             let busy = host.cpu.lock().busy_percent.max(pong.cpu.unwrap_or_default().busy_percent);
-            cluster.round_trips.lock().record(node, sent.elapsed(), busy >= BUSY);
+            cluster.round_trips.lock().record(node, sent.elapsed(), busy >= BUSY_PERCENT);
             let clock_offset_ms = clock_offset(pong.time_ms, sent_ms, cluster.pool.wall_ms());
-            cluster.vitals.lock().insert(node, Vitals { clock_offset_ms, ..Vitals::from(&*pong) });
+            let health = NodeHealth { clock_offset_ms, ..NodeHealth::from(&*pong) };
+            cluster.peer_health.lock().insert(node, health);
             cluster.pool.incarnations().set_rejection(node, None);
             if pong.removed {
                 departed.send_replace(Some(Departure::Removed));
             }
         }
     }
-    cluster.vitals.lock().retain(|node, _| linked.contains(node));
+    cluster.peer_health.lock().retain(|node, _| linked.contains(node));
 }
 
 /// How far a peer's time lies outside the round trip in which it was read, so that a slow answer is not taken for skew.

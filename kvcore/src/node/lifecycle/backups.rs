@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::running::local_caller;
 use crate::backup::{BackupOptions, rotation};
-use crate::client::{Client, Way};
+use crate::client::{Client, RoutingMode};
 use crate::metadata::{BackupAttempt, Change};
 use crate::node::context::{ClusterView, Core};
 use crate::node::service::dispatch::Handlers;
@@ -20,8 +20,8 @@ use crate::types::{Error, Kind, Result, level};
 
 const PERIOD: Duration = Duration::from_millis(250);
 /// The timeouts of a metadata change or a ping, and of a request of the backup.
-const DECIDE: Duration = Duration::from_secs(2);
-const REQUEST: Duration = Duration::from_secs(30);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A failed backup is repeated after this long, unless the interval is shorter.
 const RETRY: Duration = Duration::from_secs(60);
 /// How long the others leave a backup to the preferred member.
@@ -30,7 +30,7 @@ const YIELD: Duration = Duration::from_secs(3);
 const STALL: Duration = Duration::from_secs(300);
 /// A backup that began this far in the future shows that the clocks were set back.
 const SKEW_MS: u64 = 10_000;
-/// The characters of a failure that the metadata keeps.
+/// The maximum length of a failure message in the metadata.
 const FAILURE_CHARS: usize = 500;
 
 /// Runs until it is dropped, if the node has a backup directory.
@@ -38,32 +38,34 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
     let (cluster, schedule) = (&core.cluster, &core.options.backup);
     let Some(dir) = &schedule.dir else { return };
     let peer = Peer::local(handlers.clone(), local_caller(&core));
-    let client = Client::new(Way::Here(peer), core.options.limits.clone(), core.seam.clone());
+    let client =
+        Client::new(RoutingMode::Here(peer), core.options.limits.clone(), core.env.clone());
     let (mut due_since, mut seen) = (Instant::now(), 0);
     loop {
         tokio::time::sleep(PERIOD).await;
         let state = cluster.state();
         let (last, node) = (&state.backup, cluster.node);
         // Just after the start, an unavailable partition is no reason to report a failure.
-        let serves = handlers.is_ready() || cluster.presence.started.elapsed() > RETRY;
+        let serves = handlers.is_ready() || cluster.process.started.elapsed() > RETRY;
         // The others wait for a member that has restarted during its backup.
-        let able = state.level >= level::DEPLOYS
+        let eligible = state.level >= level::DEPLOYS
             && serves
-            && (state.stays(node) || last.running && last.node == node)
-            && !cluster.presence.closing.load(Ordering::Relaxed);
+            && (state.is_active(node) || last.running && last.node == node)
+            && !cluster.process.closing.load(Ordering::Relaxed);
         let newer = std::mem::replace(&mut seen, last.number) != last.number;
-        if !able || newer || !is_due(cluster, last, schedule.interval).await {
+        if !eligible || newer || !is_due(cluster, last, schedule.interval).await {
             due_since = Instant::now();
             continue;
         }
-        // The same member goes on while it succeeds, so that a directory that is not shared has consecutive backups.
+        // The same member continues while it succeeds, so that a directory that is not shared has consecutive backups.
         let preferred =
             last.number == 0 || !last.running && (last.node == node) == last.failure.is_none();
         if !preferred && due_since.elapsed() < YIELD {
             continue;
         }
         let (number, began_ms) = (last.number + 1, cluster.pool.time().now_ms());
-        if cluster.decide(&Change::BeginBackup { number, node, began_ms }, DECIDE).await.is_ok() {
+        let claim = Change::BeginBackup { number, node, began_ms };
+        if cluster.propose(&claim, PROPOSE_TIMEOUT).await.is_ok() {
             report(cluster, number, take(&core, &client, dir, number).await).await;
         }
     }
@@ -76,7 +78,7 @@ async fn is_due(cluster: &ClusterView, last: &BackupAttempt, interval: Duration)
             return true;
         }
         let peer = cluster.pool.node(last.node);
-        let pong = peer.call(message::Ping::default().into(), DECIDE).await;
+        let pong = peer.call(message::Ping::default().into(), PROPOSE_TIMEOUT).await;
         return !peer.is_relayed()
             && !pong.and_then(message::Pong::try_from).is_ok_and(|it| it.backs_up);
     }
@@ -96,7 +98,7 @@ async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<(
     let (new, old) = (dir.to_owned(), dir.to_owned());
     let work = async {
         let path = blocking(move || rotation::prepare(&new, cluster, number, now_ms)).await?;
-        let info = Box::pin(client.backup(path.clone().into(), options, REQUEST)).await?;
+        let info = Box::pin(client.backup(path.clone().into(), options, REQUEST_TIMEOUT)).await?;
         tracing::info!(?path, keys = info.keys, "wrote a scheduled backup");
         blocking(move || rotation::prune(&old, cluster, number, keep)).await
     };
@@ -108,14 +110,15 @@ async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<(
     result.map_err(|error| error.with("backup_dir", dir.display()))
 }
 
-/// Records the result. If this member cannot for long, another takes the backup again.
+/// Records the result. If that keeps failing, another member repeats the backup.
 async fn report(cluster: &ClusterView, number: u64, result: Result<()>) {
     let failure = result.err().map(|error| {
         tracing::error!(%error, "the scheduled backup failed; older backups are kept");
         format!("at {}: {error}", cluster.address).chars().take(FAILURE_CHARS).collect()
     });
     let change = Change::EndBackup { number, failure };
-    while cluster.decide(&change, DECIDE).await.is_err() && cluster.state().backup.number <= number
+    while cluster.propose(&change, PROPOSE_TIMEOUT).await.is_err()
+        && cluster.state().backup.number <= number
     {
         tokio::time::sleep(PERIOD).await;
     }

@@ -9,10 +9,10 @@
 //! A node clears its flag while it sees that of a lower id, so one of them proceeds. With `bootstrap_expect` every address
 //! must answer, so neither a network partition nor a wiped disk can hide a flag or an existing cluster.
 //!
-//! With one name for many nodes, DNS may show each of them a different part. A node then also needs all that it has found
-//! to have found the same. Two such sets overlap if `bootstrap_expect` exceeds half of the nodes.
+//! With one name for many nodes, DNS may return a different subset to each. A node then also requires that all nodes
+//! it discovered report the same set. Two such sets overlap if `bootstrap_expect` exceeds half of the nodes.
 //!
-//! `join` may differ between nodes, and nobody sees the flag of a node that it does not list. So the nodes that a node has
+//! `join` may differ between nodes, and a node sees only the flags of those that it lists. So the nodes that a node has
 //! found must list no others, and each must lead back to it. Two such sets are equal or disjoint.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,48 +24,45 @@ use tokio::time::Instant;
 use super::discovery::{Contact, Discovery};
 use crate::metadata::{Change, Metadata, NewMember};
 use crate::node::context::ClusterView;
-use crate::node::storage::identity::Place;
+use crate::node::storage::identity::ClusterMembership;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Pool, Probed, convert};
 use crate::types::config::{ClusterConfig, NodeOptions, is_dns_name};
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
+use crate::types::{ClusterId, Environment, Error, Kind, NodeId, ReplicaId, Result};
 
-/// How long one address may take to answer.
-const DIAL: Duration = Duration::from_secs(2);
-/// How long a join may take to be decided.
-const JOIN: Duration = Duration::from_secs(5);
-/// How long a founding may take to be decided.
-const FOUND: Duration = Duration::from_secs(10);
-/// How often a founder looks whether its group has a leader.
-const LOOK: Duration = Duration::from_millis(20);
-/// Between two rounds of asking everybody.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the bootstrap node checks for a metadata leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause between probe rounds.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two log lines about what the node waits for.
-const REPORT: Duration = Duration::from_secs(5);
+/// How often the reason for waiting is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node on its way to a place.
-pub(crate) struct Seeker<'a> {
+/// A node that is looking for its cluster.
+pub(crate) struct Joiner<'a> {
     pub(crate) node: NodeId,
     pub(crate) address: &'a str,
     pub(crate) config: &'a NodeOptions,
     pub(crate) pool: &'a Pool,
-    pub(crate) seam: &'a Seam,
+    pub(crate) env: &'a Environment,
 }
 
-impl Seeker<'_> {
-    /// Finds a place for a node that has none.
+impl Joiner<'_> {
+    /// Joins a cluster, or decides to bootstrap one.
     ///
     /// # Errors
-    /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
-    pub(crate) async fn find(&self, deadline: Instant) -> Result<Place> {
+    /// `Unavailable` if no member responded in time, or the error with which the cluster rejected the node.
+    pub(crate) async fn join_or_bootstrap(&self, deadline: Instant) -> Result<ClusterMembership> {
         let config = self.config;
         self.pool.set_discovered(&self.nodes(&[]), Vec::new());
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
         let mut cluster_seen = former.is_some();
         let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
         let (mut discovery, mut report) =
-            (Discovery::new(self.pool, config), Instant::now() + REPORT);
+            (Discovery::new(self.pool, config), Instant::now() + LOG_INTERVAL);
         loop {
             self.pool.set_bootstrapping(flag);
             let contacts = discovery.probe().await;
@@ -76,51 +73,50 @@ impl Seeker<'_> {
                 .filter(|(_, cluster)| former.is_none_or(|former| former == *cluster))
                 .collect();
             let flags =
-                answers(&contacts).filter(|other| other.bootstrapping && other.node != self.node);
+                responses(&contacts).filter(|other| other.bootstrapping && other.node != self.node);
             let rival = flags.map(|other| other.node).min();
             let flagged = std::mem::take(&mut flag);
             cluster_seen |= !members.is_empty();
-            let obstacle = if cluster_seen {
+            let blocker = if cluster_seen {
                 match self.join(&members).await {
-                    Ok(place) => return Ok(place),
+                    Ok(membership) => return Ok(membership),
                     Err(error) => error,
                 }
             } else if let Err(error) = self.check_bootstrap(&contacts) {
                 error
             } else if flagged && rival.is_none() {
-                return Ok(Place {
-                    cluster: ClusterId(self.seam.next_u128().max(1)),
+                return Ok(ClusterMembership {
+                    cluster: ClusterId(self.env.next_u128().max(1)),
                     metadata: Metadata::FOUNDER,
                     level: config.feature_level.unwrap_or(level::SUPPORTED),
-                    founding: Some(config.new_cluster()?),
+                    bootstrap: Some(config.new_cluster()?),
                 });
             } else {
                 flag = rival.is_none_or(|rival| self.node < rival);
                 Error::new(Kind::Unavailable, "another node is creating the cluster")
             };
-            if lasting(obstacle.kind()) {
-                return Err(obstacle);
+            if is_permanent(blocker.kind()) {
+                return Err(blocker);
             }
             if Instant::now() + PAUSE >= deadline {
                 return Err(Error::new(Kind::Unavailable, "timed out joining a cluster; check the join addresses and that those nodes are running")
                     .with("join", config.join.join(","))
                     .with("start_timeout_ms", config.start_timeout.as_millis())
-                    .because(obstacle));
+                    .because(blocker));
             }
             if Instant::now() >= report {
-                report = Instant::now() + REPORT;
-                tracing::info!(reason = %obstacle, "waiting for other nodes");
+                report = Instant::now() + LOG_INTERVAL;
+                tracing::info!(reason = %blocker, "waiting for other nodes");
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    /// For a node that has a place: checks that the addresses it was given do not belong to another
-    /// cluster. Addresses that do not answer are no reason not to start.
+    /// For an existing member: checks that no join address belongs to another cluster. Ignores unreachable ones.
     ///
     /// # Errors
     /// `WrongCluster`.
-    pub(crate) async fn check(&self, ours: ClusterId) -> Result<()> {
+    pub(crate) async fn check_cluster_id(&self, ours: ClusterId) -> Result<()> {
         for Contact { address, probe, .. } in Discovery::new(self.pool, self.config).probe().await {
             match probe {
                 Ok(Probed { cluster: Some(theirs), .. })
@@ -143,7 +139,7 @@ impl Seeker<'_> {
 
     /// The nodes that have answered, and this one.
     fn nodes(&self, contacts: &[Contact]) -> BTreeSet<NodeId> {
-        answers(contacts).map(|probe| probe.node).chain([self.node]).collect()
+        responses(contacts).map(|probe| probe.node).chain([self.node]).collect()
     }
 
     /// Whether enough nodes answered for this one to create a cluster.
@@ -152,22 +148,22 @@ impl Seeker<'_> {
         let errors = || contacts.iter().filter_map(|it| it.probe.as_ref().err());
         // A node that refuses this one's credentials may belong to the cluster.
         if let Some(denial) = errors().find(|error| error.kind().is_denial()) {
-            return Err(denial.again());
+            return Err(denial.duplicate());
         }
         if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
             return Ok(());
         }
         if let Some(cause) = errors().next() {
-            let Some(expected) = config.bootstrap_expect else { return Err(cause.again()) };
+            let Some(expected) = config.bootstrap_expect else { return Err(cause.duplicate()) };
             return Err(Error::new(
                 cause.kind(),
                 "bootstrap needs every node in join; start the missing ones",
             )
             .with("bootstrap_expect", expected)
             .with("missing", unanswered(contacts).join(","))
-            .because(cause.again()));
+            .because(cause.duplicate()));
         }
-        let mut awaited = answers(contacts).flat_map(|it| &it.unanswered);
+        let mut awaited = responses(contacts).flat_map(|it| &it.unanswered);
         if config.bootstrap_expect.is_some()
             && let Some(unlisted) = awaited.find(|address| !config.join.contains(address))
         {
@@ -176,14 +172,17 @@ impl Seeker<'_> {
         }
         let nodes = self.nodes(contacts);
         // An older version reports nothing.
-        let found =
-            BTreeMap::from_iter(answers(contacts).filter(|it| it.node != self.node).map(|it| {
+        let discovered =
+            BTreeMap::from_iter(responses(contacts).filter(|it| it.node != self.node).map(|it| {
                 (it.node, if it.discovered.is_empty() { &nodes } else { &it.discovered })
             }));
         let shared_name = contacts.iter().any(|it| it.shares_name);
         let agreed = match shared_name {
-            true => found.values().all(|theirs| **theirs == nodes),
-            false => found.values().all(|it| it.is_subset(&nodes)) && all_reach(self.node, &found),
+            true => discovered.values().all(|theirs| **theirs == nodes),
+            false => {
+                discovered.values().all(|it| it.is_subset(&nodes))
+                    && all_reach(self.node, &discovered)
+            }
         };
         match config.bootstrap_expect {
             Some(expected) if nodes.len() >= expected.into() && agreed => Ok(()),
@@ -197,9 +196,7 @@ impl Seeker<'_> {
             )
             .with("nodes", nodes.len())
             .with("bootstrap_expect", expected)),
-            Some(expected) => Err(Error::new(
-                Kind::InvalidArgument,
-                "join lists fewer nodes than expected; add the others",
+            Some(expected) => Err(Error::invalid_argument("join lists fewer nodes than expected; add the others",
             )
             .with("nodes", nodes.len())
             .with("bootstrap_expect", expected)),
@@ -210,8 +207,8 @@ impl Seeker<'_> {
         }
     }
 
-    /// Asks these members in turn.
-    async fn join(&self, members: &[(&String, ClusterId)]) -> Result<Place> {
+    /// Tries to join through each member in turn.
+    async fn join(&self, members: &[(&String, ClusterId)]) -> Result<ClusterMembership> {
         if let Some([(one, _), (other, _)]) =
             members.array_windows().find(|[one, other]| one.1 != other.1)
         {
@@ -224,9 +221,9 @@ impl Seeker<'_> {
         }
         let mut last = Error::new(Kind::Unavailable, "no join address belongs to a cluster");
         for (address, _) in members {
-            match self.ask(address).await {
-                Ok(place) => return Ok(place),
-                Err(error) if lasting(error.kind()) => {
+            match self.request_join(address).await {
+                Ok(membership) => return Ok(membership),
+                Err(error) if is_permanent(error.kind()) => {
                     return Err(Error::new(
                         error.kind(),
                         "the cluster rejected this node's join request",
@@ -240,10 +237,10 @@ impl Seeker<'_> {
         Err(last)
     }
 
-    async fn ask(&self, address: &str) -> Result<Place> {
+    async fn request_join(&self, address: &str) -> Result<ClusterMembership> {
         let config = self.config;
         let peer = self.pool.address_peer(address);
-        let caller = peer.connect(DIAL).await?;
+        let caller = peer.connect(DIAL_TIMEOUT).await?;
         if caller.cluster.is_none() {
             return Err(Error::new(
                 Kind::Unavailable,
@@ -262,22 +259,24 @@ impl Seeker<'_> {
             ephemeral: config.ephemeral,
             supported_level: level::SUPPORTED.into(),
         };
-        let reply::Body::Joined(joined) = peer.call(request::Body::Join(join), JOIN).await? else {
+        let reply::Body::Joined(joined) =
+            peer.call(request::Body::Join(join), JOIN_TIMEOUT).await?
+        else {
             return Err(Error::internal("unexpected reply type for a join request"));
         };
         for member in &joined.members {
             self.pool.set_address(NodeId(member.node), &member.address);
         }
-        Ok(Place {
+        Ok(ClusterMembership {
             cluster: convert::required(convert::cluster_id(&joined.cluster)?, "cluster")?,
             metadata: ReplicaId(joined.metadata_replica),
-            founding: None,
+            bootstrap: None,
             level: level::known(joined.level)?,
         })
     }
 }
 
-fn answers(contacts: &[Contact]) -> impl Iterator<Item = &Probed> {
+fn responses(contacts: &[Contact]) -> impl Iterator<Item = &Probed> {
     contacts.iter().filter_map(|contact| contact.probe.as_ref().ok())
 }
 
@@ -286,8 +285,8 @@ fn unanswered(contacts: &[Contact]) -> Vec<String> {
 }
 
 /// Whether each node has found `target`, directly or through others.
-fn all_reach(target: NodeId, found: &BTreeMap<NodeId, &BTreeSet<NodeId>>) -> bool {
-    let (mut remaining, mut reached) = (found.clone(), vec![target]);
+fn all_reach(target: NodeId, discovered: &BTreeMap<NodeId, &BTreeSet<NodeId>>) -> bool {
+    let (mut remaining, mut reached) = (discovered.clone(), vec![target]);
     while let Some(next) = reached.pop() {
         let direct = remaining.extract_if(.., |_, theirs| theirs.contains(&next));
         reached.extend(direct.map(|(node, _)| node));
@@ -295,50 +294,51 @@ fn all_reach(target: NodeId, found: &BTreeMap<NodeId, &BTreeSet<NodeId>>) -> boo
     remaining.is_empty()
 }
 
-/// Whether asking again would bring the same answer.
-fn lasting(kind: Kind) -> bool {
+/// Whether a retry would fail in the same way.
+fn is_permanent(kind: Kind) -> bool {
     !matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Overloaded | Kind::Internal)
 }
 
-/// Founds the cluster, or finishes a founding that was interrupted.
+/// Bootstraps the cluster, or finishes an interrupted bootstrap.
 ///
 /// # Errors
-/// What its group refuses it with; `Unavailable` if that elects nobody in time.
-pub(crate) async fn found(
+/// The metadata group's error; `Unavailable` if it elects no leader in time.
+pub(crate) async fn bootstrap_cluster(
     cluster: &ClusterView,
     options: &NodeOptions,
     config: ClusterConfig,
     level: FeatureLevel,
 ) -> Result<()> {
-    cluster.metadata.found(cluster.node).await?;
-    if cluster.state().founded() {
+    cluster.metadata.bootstrap(cluster.node).await?;
+    if cluster.state().is_bootstrapped() {
         return Ok(());
     }
-    let deadline = Instant::now() + FOUND;
-    let founder = NewMember {
+    let deadline = Instant::now() + BOOTSTRAP_TIMEOUT;
+    let first_member = NewMember {
         node: cluster.node,
         address: cluster.address.clone(),
         zone: options.zone.clone(),
         weight_milli: options.weight_milli()?,
     };
+    // The `Found*` changes create the cluster. The variant depends on the feature level.
     let change = match level {
-        0 => Change::Found { cluster: cluster.id, config, founder },
+        0 => Change::Found { cluster: cluster.id, config, founder: first_member },
         level::AUTO_PLACEMENT..
             if options.founding.partitions.is_none() && config.partitions == 1 =>
         {
-            Change::FoundAuto { cluster: cluster.id, config, founder, level }
+            Change::FoundAuto { cluster: cluster.id, config, founder: first_member, level }
         }
         level::SCALING.. if options.founding.partitions.is_none() => {
-            Change::FoundSplitting { cluster: cluster.id, config, founder, level }
+            Change::FoundSplitting { cluster: cluster.id, config, founder: first_member, level }
         }
-        _ => Change::FoundAt { cluster: cluster.id, config, founder, level },
+        _ => Change::FoundAt { cluster: cluster.id, config, founder: first_member, level },
     };
-    while !cluster.state().founded() {
-        match cluster.decide(&change, FOUND).await {
+    while !cluster.state().is_bootstrapped() {
+        match cluster.propose(&change, BOOTSTRAP_TIMEOUT).await {
             Ok(_) => return Ok(()),
-            // The group has elected nobody yet, or the founding is on its way here.
+            // There is no leader yet, or the bootstrap entry is not applied yet.
             Err(error) if error.kind() == Kind::Unavailable && Instant::now() < deadline => {
-                cluster.metadata.group().changed(LOOK).await;
+                cluster.metadata.group().changed(POLL_INTERVAL).await;
             }
             Err(error) => return Err(error),
         }

@@ -15,11 +15,11 @@ use crate::rpc::{Pool, Probed};
 use crate::types::Result;
 use crate::types::config::{NodeOptions, is_dns_name};
 
-/// The pause between two searches for missing members doubles from the first to the second.
-const SHORTEST: Duration = Duration::from_millis(500);
-const LONGEST: Duration = Duration::from_secs(8);
-/// While no member is missing, a name is checked after this long for each member, so the load on a node stays the same.
-const CHECK: Duration = Duration::from_secs(3);
+/// The bounds of the exponential backoff between searches for missing members.
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// While no member is missing, names are checked at this interval times the member count, for a constant load.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The result of probing one address.
 pub(super) struct Contact {
@@ -87,7 +87,7 @@ async fn probe_entry(
     };
     let counted = all.iter().zip(probes).filter(|(ip, probe)| probe.is_ok() || must_answer(ip));
     let contacts = counted.map(|(_, probe)| {
-        // The name may lead elsewhere next time.
+        // The name may resolve differently next time.
         let address = probe.as_ref().map_or(entry, |it| &it.address).to_owned();
         Contact { address, probe, shares_name }
     });
@@ -98,24 +98,24 @@ async fn probe_entry(
 /// the same name. Runs until it is dropped.
 pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOptions) {
     let named = options.join.iter().any(|entry| is_dns_name(entry));
-    let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), SHORTEST);
+    let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), MIN_BACKOFF);
     let mut probed = Instant::now();
     loop {
         host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
         let missing = named && state.active().any(|member| !reachable.contains(&member.node));
         if !missing && cluster.metadata.group().has_working_leader() {
-            pause = SHORTEST;
-            if !named || probed.elapsed() < CHECK.mul_f64(reachable.len() as f64) {
+            pause = MIN_BACKOFF;
+            if !named || probed.elapsed() < CHECK_INTERVAL.mul_f64(reachable.len() as f64) {
                 continue;
             }
         }
-        let answers =
+        let responses =
             Vec::from_iter(discovery.probe().await.into_iter().filter_map(|it| it.probe.ok()));
         probed = Instant::now();
         let other =
-            answers.iter().find(|it| named && it.cluster.is_some_and(|id| id != cluster.id));
-        if !cluster.presence.sees_other_cluster.swap(other.is_some(), Ordering::Relaxed)
+            responses.iter().find(|it| named && it.cluster.is_some_and(|id| id != cluster.id));
+        if !cluster.process.sees_other_cluster.swap(other.is_some(), Ordering::Relaxed)
             && let Some(other) = other
         {
             tracing::error!(
@@ -123,7 +123,7 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
                 "a name in join also leads to another cluster, which shares no data with this one"
             );
         }
-        for found in answers {
+        for found in responses {
             if found.cluster == Some(cluster.id)
                 && !cluster.reachable().contains(&found.node)
                 && !state.removed.contains(&found.node)
@@ -132,6 +132,6 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
                 cluster.pool.node(found.node).dial();
             }
         }
-        pause = LONGEST.min(2 * pause);
+        pause = MAX_BACKOFF.min(2 * pause);
     }
 }

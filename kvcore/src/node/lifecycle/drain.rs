@@ -16,14 +16,14 @@ use crate::types::os::warn_of_data_at_risk;
 
 const PERIOD: Duration = Duration::from_millis(50);
 /// The timeout of the request to leave.
-const DECIDE: Duration = Duration::from_secs(1);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node with nothing left to move waits to be removed, and the last member for the others to disconnect.
 const REMOVAL: Duration = Duration::from_secs(3);
 
 /// Returns when the node may stop, or after the drain timeout or `limit`.
 pub(super) async fn run(core: &Core, limit: Duration) {
     let (cluster, began) = (&core.cluster, Instant::now());
-    cluster.presence.closing.store(true, Ordering::Relaxed);
+    cluster.process.closing.store(true, Ordering::Relaxed);
     let mut departed = core.departed.subscribe();
     let last = tokio::select! {
         biased;
@@ -74,9 +74,10 @@ async fn leave(cluster: &ClusterView) {
             return;
         }
         if state.members.get(&node).is_some_and(|me| !me.leaving)
-            && others().any(|member| member.stays())
-            && let Err(error) =
-                cluster.decide(&Change::Leave { node }, cluster.timers.for_network(DECIDE)).await
+            && others().any(|member| member.is_active())
+            && let Err(error) = cluster
+                .propose(&Change::Leave { node }, cluster.timers.for_network(PROPOSE_TIMEOUT))
+                .await
         {
             tracing::debug!(%error, "the leave is not committed yet");
         }

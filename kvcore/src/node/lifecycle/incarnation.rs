@@ -1,4 +1,4 @@
-//! What a node does about [incarnations](crate::rpc::Incarnations): it stores those of its peers, and stops when
+//! Handles [incarnations](crate::rpc::Incarnations): the node stores those of its peers, and stops when
 //! peers reject its own.
 
 use std::path::Path;
@@ -16,13 +16,13 @@ use crate::node::storage::directory::PEERS;
 use crate::raft::blocking;
 use crate::rpc::{self, PeerRecord, Pool, Rejection};
 use crate::types::os::replace_file;
-use crate::types::{Kind, NodeId, Seam};
+use crate::types::{Environment, Kind, NodeId};
 
 /// How often the file is written while it changes.
-const SAVE: Duration = Duration::from_secs(10);
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long a starting node waits for a member that does not answer.
-const DIAL: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a peer may keep its link to a crashed incarnation. Keepalive pings end it after 2 s.
 const STALE_LINK: Duration = Duration::from_secs(6);
 
@@ -36,9 +36,9 @@ pub(crate) struct Stored {
 
 impl Stored {
     /// Starts a new incarnation of the node.
-    pub(crate) fn start(&self, node: NodeId, pool: &Pool, storage: &Storage, seam: &Seam) {
+    pub(crate) fn start(&self, node: NodeId, pool: &Pool, storage: &Storage, env: &Environment) {
         pool.incarnations().start(
-            seam.entropy.next_u64(),
+            env.entropy.next_u64(),
             storage.log_sequence.load(Ordering::Acquire),
             &self.peers,
         );
@@ -60,7 +60,7 @@ pub(crate) async fn save(cluster: &ClusterView, disk: &Disk) {
     let mut records = cluster
         .pool
         .incarnations()
-        .records(|node| !state.founded() || state.members.contains_key(node));
+        .records(|node| !state.is_bootstrapped() || state.members.contains_key(node));
     records.retain(|record| record.node != cluster.node);
     let old = cluster.pool.incarnations().rejection() == Some(Rejection::RolledBack);
     let records = Stored { peers: records, old_copy: old.then_some(cluster.node) };
@@ -81,7 +81,7 @@ pub(crate) async fn save(cluster: &ClusterView, disk: &Disk) {
 }
 
 /// Gives all reachable members the chance to reject this process before it serves or votes.
-pub(crate) async fn introduce(cluster: &ClusterView) -> Option<Rejection> {
+pub(crate) async fn announce(cluster: &ClusterView) -> Option<Rejection> {
     let (state, deadline) = (cluster.state(), Instant::now() + STALE_LINK);
     loop {
         let others = state.members.values().filter(|member| member.node != cluster.node);
@@ -97,17 +97,18 @@ pub(crate) async fn introduce(cluster: &ClusterView) -> Option<Rejection> {
     }
 }
 
-/// Pings a member; whether it closed the link instead of answering. A peer that dialed rejects this process that way.
+/// Pings a member, and returns whether it closed the link instead. A peer that dialed rejects this process that way.
 async fn drops_link(cluster: &ClusterView, member: &Member) -> bool {
     if cluster.pool.address(member.node).is_none() {
         cluster.pool.set_address(member.node, &member.address);
     }
     let peer = cluster.pool.node(member.node);
     let linked = peer.connected();
-    let answer =
-        peer.call(rpc::message::Ping::default().into(), cluster.timers.for_network(DIAL)).await;
+    let response = peer
+        .call(rpc::message::Ping::default().into(), cluster.timers.for_network(DIAL_TIMEOUT))
+        .await;
     // Any answer, even a refusal to serve, shows that the peer has kept the link.
-    if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
+    if peer.connected() && !response.is_err_and(|error| error.kind() == Kind::Timeout) {
         cluster.pool.incarnations().set_rejection(member.node, None);
     }
     linked && !peer.connected()
@@ -117,7 +118,7 @@ async fn drops_link(cluster: &ClusterView, member: &Member) -> bool {
 pub(crate) async fn run(host: &Host, cluster: &ClusterView, disk: &Disk, departed: &Departed) {
     let saving = async {
         loop {
-            host.pause(SAVE).await;
+            host.pause(SAVE_INTERVAL).await;
             save(cluster, disk).await;
         }
     };

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 use crate::node::service::dispatch::Handlers;
-use crate::node::service::gateway::Front;
+use crate::node::service::gateway::Gateway;
 use crate::node::storage::directory::revocations_file;
 use crate::node::storage::identity::Identity;
 use crate::node::storage::sharing::SharedFile;
 use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
 use crate::types::config::{NodeOptions, listen_address};
-use crate::types::{Error, Kind, Result, Seam};
+use crate::types::{Environment, Error, Result};
 
 /// A node's open ports.
 pub(super) struct Listening {
@@ -29,7 +29,7 @@ pub(super) struct Listening {
 pub(super) async fn listen(
     config: &NodeOptions,
     identity: &Identity,
-    seam: &Seam,
+    env: &Environment,
 ) -> Result<Listening> {
     let (listener, bound) = bind("listen", &config.listen).await?;
     let (http_listener, http) = match &config.http_listen {
@@ -37,12 +37,12 @@ pub(super) async fn listen(
         None => (None, None),
     };
     let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
-    let remembered = match config.data_dir.clone().filter(|_| config.tls.is_enabled()) {
+    let revocations = match config.data_dir.clone().filter(|_| config.tls.is_enabled()) {
         Some(dir) => Some(blocking(move || revocations_file(&dir)).await?),
         None => None,
     };
     let security = Security {
-        tls: Certificates::load_remembering(&config.tls, Some(&address), remembered).await?,
+        tls: Certificates::load_remembering(&config.tls, Some(&address), revocations).await?,
         allow_plaintext: config.allow_plaintext,
         same_user_only: config.same_user_only,
         host_keys: config
@@ -54,26 +54,30 @@ pub(super) async fn listen(
     };
     if let Some(warning) = exposure(config, bound) {
         tracing::warn!(listen = %bound, "{warning}");
-        // A program that has not asked for logs must hear of this too.
+        // Also warn programs that have not enabled logging.
         if !tracing::dispatcher::has_been_set() {
             let line = format!("distkv: {warning} listen={bound}\n");
             drop(blocking(move || Ok(io::stderr().write_all(line.as_bytes())?)).await);
         }
     }
     let handlers = Arc::new(Handlers::new(config.limits.inflight_bytes)?);
-    let who = rpc::Identity {
+    let rpc_identity = rpc::Identity {
         node: Some(identity.node),
-        cluster: identity.place.as_ref().map(|place| place.cluster),
+        cluster: identity.membership.as_ref().map(|membership| membership.cluster),
         address: address.clone(),
     };
-    let pool =
-        Pool::with_security(who, Some(handlers.clone()), &config.limits, seam.clone(), security);
+    let pool = Pool::with_security(
+        rpc_identity,
+        Some(handlers.clone()),
+        &config.limits,
+        env.clone(),
+        security,
+    );
     if config.data_dir.is_some() {
         pool.incarnations().await_log();
     }
-    let front =
-        Front::new(handlers.clone(), config.limits.clone(), seam.clone(), handlers.serves());
-    let serving = pool.serve(listener, Some(Arc::new(front))).and_then(|()| {
+    let gateway = Gateway::new(handlers.clone(), config.limits.clone(), env.clone());
+    let serving = pool.serve(listener, Some(Arc::new(gateway))).and_then(|()| {
         http_listener.map_or(Ok(()), |listener| pool.serve_http(listener, handlers.clone()))
     });
     if let Err(error) = serving {
@@ -95,9 +99,7 @@ fn exposure(config: &NodeOptions, bound: SocketAddr) -> Option<&'static str> {
 
 async fn bind(option: &str, address: &str) -> Result<(TcpListener, SocketAddr)> {
     let unusable = |error: std::io::Error| {
-        Error::new(Kind::InvalidArgument, "cannot listen on the address")
-            .with(option, address)
-            .because(error)
+        Error::invalid_argument("cannot listen on the address").with(option, address).because(error)
     };
     let listener = TcpListener::bind(listen_address(option, address)?).await.map_err(unusable)?;
     let bound = listener.local_addr().map_err(unusable)?;

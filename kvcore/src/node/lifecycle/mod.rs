@@ -3,7 +3,7 @@
 //! - `start` starts the node, `running` stops it, `tasks` starts its background tasks, and `storage` closes its storage.
 //! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds.
 //! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
-//! - `supervisor` owns the node for its host. It has an ephemeral one rejoin after a removal, and `drain` before it stops.
+//! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and runs `drain` before stopping it.
 //! - `readiness` decides when the node has started and when it is ready.
 //! - `incarnation` detects rolled-back data directories and duplicate node ids.
 //! - `rebuild` replaces a member whose directory is rolled back or corrupt.

@@ -1,10 +1,11 @@
-//! When a node has started, and when it is ready.
+//! Start-up and readiness checks.
 //!
-//! A node is ready once it votes in its share of the under-replicated groups, and as long as every partition serves through
-//! it. The first condition is checked only until it holds: a later repair must not take healthy nodes out of service.
-//! With its share, a node can serve as long as any partition serves through it.
+//! A node's share is the replicas of under-replicated groups that placement assigns to it. It is ready once all of those
+//! vote, and while every partition is available through it. The share is checked only until it is complete: a later
+//! repair must not take healthy nodes out of service. The weaker `can_serve` probe needs only one available partition.
 //!
-//! A newcomer also waits for the repairs that it can take, because a deploy stops the next member as soon as it is ready.
+//! A newcomer (a node that started without replicas) also waits for pending repairs, because a deploy stops the next
+//! member as soon as it is ready.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,23 +15,22 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{removal, settings};
-use crate::node::admin::availability::{leaderless, under_replicated, unplaced};
-use crate::node::context::{ClusterView, Departed, Disk};
+use crate::node::admin::availability::{leaderless, under_replicated, unplaced_replicas};
+use crate::node::context::{ClusterView, Core, Departed, Disk};
 use crate::node::host::Host;
 use crate::node::rebalance::metadata_voters;
-use crate::node::rebalance::plan::decides;
+use crate::node::rebalance::plan::quorum_reachable;
 use crate::node::service::dispatch::Handlers;
 use crate::rpc::message;
-use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, NodeId, Result};
 
-/// How long a node that comes back waits for its partitions to have leaders, before it says that it
-/// is ready all the same: the others may have to be started first.
+/// How long a restart waits for its partitions to have leaders. It then succeeds anyway, because the other nodes may
+/// not be running yet.
 const GRACE: Duration = Duration::from_secs(3);
 /// How long start-up waits for a new node's share.
-const SHARE: Duration = Duration::from_secs(10);
+const SHARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often readiness is checked during start-up, and afterwards.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// Keeps the node's health service up to date.
@@ -42,48 +42,44 @@ pub(crate) struct Readiness {
     expected: Option<u16>,
     /// Whether the node has received its share.
     joined: bool,
-    /// When every partition last served.
-    served: Option<Instant>,
-    /// When some partition last did.
-    served_some: Option<Instant>,
+    /// When all partitions were last available.
+    all_available_at: Option<Instant>,
+    /// When at least one was.
+    any_available_at: Option<Instant>,
 }
 
 impl Readiness {
-    pub(crate) fn new(
-        cluster: Arc<ClusterView>,
-        host: Arc<Host>,
-        handlers: Arc<Handlers>,
-        expected: Option<u16>,
-    ) -> Readiness {
-        let newcomer = cluster.presence.first_start || !cluster.state().holds(cluster.node);
-        cluster.presence.newcomer.store(newcomer, Ordering::Relaxed);
+    pub(crate) fn new(core: &Core, handlers: Arc<Handlers>, expected: Option<u16>) -> Readiness {
+        let (cluster, host) = (core.cluster.clone(), core.host.clone());
+        let newcomer = cluster.process.first_start || !cluster.state().holds(cluster.node);
+        cluster.process.newcomer.store(newcomer, Ordering::Relaxed);
         Readiness {
             expected,
             cluster,
             host,
             handlers,
             joined: false,
-            served: None,
-            served_some: None,
+            all_available_at: None,
+            any_available_at: None,
         }
     }
 
     /// Waits a limited time for a new node to become ready. Without a deadline it checks once.
     ///
     /// # Errors
-    /// Why the node has stopped meanwhile.
+    /// The cause, if the node stops meanwhile.
     pub(crate) async fn wait(
         &mut self,
         disk: &Disk,
         departed: &Departed,
         deadline: Option<Instant>,
     ) -> Result<()> {
-        let deadline = deadline.map(|deadline| deadline.min(Instant::now() + SHARE));
+        let deadline = deadline.map(|deadline| deadline.min(Instant::now() + SHARE_TIMEOUT));
         while !self.update().await?
             && let Some(deadline) = deadline
         {
             if departed.borrow().is_some() {
-                return Err(removal::refusal(disk, departed));
+                return Err(removal::start_error(disk, departed));
             }
             let paused = self.cluster.state().tuning.paused
                 && under_replicated(&self.cluster.state()).next().is_some();
@@ -94,7 +90,7 @@ impl Readiness {
                 );
                 break;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -110,38 +106,40 @@ impl Readiness {
         let (cluster, host) = (&self.cluster, &self.host);
         if !self.joined && self.has_share().await? && self.has_repaired().await {
             self.joined = true;
-            cluster.presence.newcomer.store(false, Ordering::Relaxed);
+            cluster.process.newcomer.store(false, Ordering::Relaxed);
         }
         let (state, routable, unusable) =
             (cluster.state(), cluster.routable(), leaderless(cluster, host));
         if self.joined && unusable.is_empty() {
-            self.served = Some(Instant::now());
+            self.all_available_at = Some(Instant::now());
         }
         if self.joined && unusable.len() < state.table.iter().count() {
-            self.served_some = Some(Instant::now());
+            self.any_available_at = Some(Instant::now());
         }
         // An ordinary election must not make every node unready.
         let recent = |at: Instant| at.elapsed() < 3 * cluster.timers.election_max + PERIOD;
-        let ready = unusable.iter().all(|partition| decides(&state, *partition, &routable))
-            && self.served.is_some_and(recent);
-        let open = !cluster.presence.closing.load(Ordering::Relaxed);
-        self.handlers.set_ready(open && ready, open && self.served_some.is_some_and(recent));
+        let ready =
+            unusable.iter().all(|partition| quorum_reachable(&state, *partition, &routable))
+                && self.all_available_at.is_some_and(recent);
+        let open = !cluster.process.closing.load(Ordering::Relaxed);
+        self.handlers.set_ready(open && ready, open && self.any_available_at.is_some_and(recent));
         Ok(ready)
     }
 
-    /// Whether this node is no newcomer, or has no repair to wait for. A link may outlive its peer, so members are pinged.
+    /// Whether this node is not a newcomer, or has no repair to wait for. A link may outlive its peer, so members are pinged.
     async fn has_repaired(&self) -> bool {
         let cluster = &self.cluster;
-        if !cluster.presence.newcomer.load(Ordering::Relaxed) {
+        if !cluster.process.newcomer.load(Ordering::Relaxed) {
             return true;
         }
         let mut up = cluster.routable();
         if self.can_repair(&up) {
             return false;
         }
-        let pongs = cluster.survey(message::Ping::default()).await;
+        let pongs = cluster.ping_all(message::Ping::default()).await;
         up.retain(|node| match pongs.get(node) {
             Some(pong) => !pong.closing,
+            // A relayed member counts as up unless a peer reports it as disconnected (`unlinked`).
             None => {
                 *node == cluster.node
                     || (cluster.pool.node(*node).is_relayed()
@@ -155,28 +153,31 @@ impl Readiness {
     fn can_repair(&self, up: &BTreeSet<NodeId>) -> bool {
         let (cluster, state, routable) =
             (&self.cluster, self.cluster.state(), self.cluster.routable());
-        let sound = |node: NodeId| {
+        let healthy = |node: NodeId| {
             up.contains(&node) && state.members.contains_key(&node) && !state.is_draining(node)
         };
-        let roomy = cluster.roomy();
-        let takers = Vec::from_iter(state.members.values().filter(|it| {
+        let with_space = cluster.peers_with_space();
+        let targets = Vec::from_iter(state.members.values().filter(|it| {
             it.node == cluster.node
-                || (it.stays() && up.contains(&it.node) && roomy.contains(&it.node))
+                || (it.is_active() && up.contains(&it.node) && with_space.contains(&it.node))
         }));
         let wanted = state.replication_factor();
         let partitions = state.table.iter().any(|(id, placed)| {
             let impaired = placed.replicas.len() < wanted
-                || state.electorates(id).iter().flatten().any(|it| !sound(it.node));
+                || state.voter_sets(id).iter().flatten().any(|it| !healthy(it.node));
             // Just after the start, the links to a quorum may still be opening.
-            let has_quorum =
-                || decides(&state, id, &routable) || cluster.presence.started.elapsed() < GRACE;
-            impaired && takers.iter().any(|it| placed.replica_on(it.node).is_none()) && has_quorum()
+            let has_quorum = || {
+                quorum_reachable(&state, id, &routable) || cluster.process.started.elapsed() < GRACE
+            };
+            impaired
+                && targets.iter().any(|it| placed.replica_on(it.node).is_none())
+                && has_quorum()
         });
         let voting = cluster.metadata.group().voters().voters;
         let voters =
-            state.members.values().filter(|it| voting.contains(&it.metadata) && sound(it.node));
+            state.members.values().filter(|it| voting.contains(&it.metadata) && healthy(it.node));
         partitions
-            || (takers.iter().any(|it| !voting.contains(&it.metadata))
+            || (targets.iter().any(|it| !voting.contains(&it.metadata))
                 && voters.count() < voting.len())
     }
 
@@ -191,47 +192,40 @@ impl Readiness {
             .table
             .iter()
             .all(|(id, placed)| placed.replica_on(cluster.node).is_none() || votes(id));
-        let arriving = under_replicated(&state)
-            .any(|id| state.moves.get(&id).is_some_and(|step| step.leads_to(cluster.node)));
+        let incoming = under_replicated(&state)
+            .any(|id| state.moves.get(&id).is_some_and(|step| step.adds_replica_on(cluster.node)));
         let complete = self.expected.is_none_or(|nodes| {
             state.members.len() >= nodes.into() && under_replicated(&state).next().is_none()
         });
         Ok(complete
             && placed
-            && !arriving
+            && !incoming
             && (!concerned || metadata.settled(&chosen))
-            && unplaced(state, cluster.node).await? == 0)
+            && unplaced_replicas(state, cluster.node).await? == 0)
     }
 }
 
 /// Waits until the node can serve.
-pub(crate) async fn started(
-    cluster: &ClusterView,
-    host: &Host,
-    disk: &Disk,
-    departed: &Departed,
-    options: &NodeOptions,
-    resumed: bool,
-    deadline: Instant,
-) -> Result<()> {
+pub(crate) async fn started(core: &Core, resumed: bool, deadline: Instant) -> Result<()> {
+    let Core { cluster, host, disk, departed, options, .. } = core;
     let grace = Instant::now() + GRACE;
     loop {
         let state = cluster.state();
         if departed.borrow().is_some() {
-            return Err(removal::refusal(disk, departed));
+            return Err(removal::start_error(disk, departed));
         }
-        if state.founded() {
+        if state.is_bootstrapped() {
             state.check_settings(&options.founding, options.data_dir.is_some())?;
         }
-        let member = state.founded() && state.members.contains_key(&cluster.node);
+        let member = state.is_bootstrapped() && state.members.contains_key(&cluster.node);
         let settled = state.table.iter().filter(|(partition, placed)| {
-            // One on its way may take long, and others serve until it is here. A damaged one is none to
-            // wait for either, nor a child that may have to be copied first.
+            // Skip incoming replicas, which may take long while others serve, corrupt replicas, and children of a
+            // split that may still have to be copied.
             let placed = placed.replica_on(cluster.node).map(|replica| replica.id);
             placed.is_some()
                 && state.split_creating(*partition).is_none()
                 && placed == state.hosted(*partition, cluster.node)
-                && placed != host.damage().of(*partition)
+                && placed != host.corruption().get(*partition)
         });
         let replicas: Option<Vec<_>> =
             settled.map(|(partition, _)| host.replica(partition)).collect();
@@ -249,6 +243,6 @@ pub(crate) async fn started(
                 .with("cluster", cluster.id)
                 .with("start_timeout_ms", options.start_timeout.as_millis()));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

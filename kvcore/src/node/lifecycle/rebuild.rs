@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::bootstrap::Seeker;
+use super::bootstrap::Joiner;
 use crate::node::context::ClusterView;
 use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::Identity;
 use crate::raft::blocking;
 use crate::rpc::{self, Pool, Rejection, message};
 use crate::types::config::NodeOptions;
-use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+use crate::types::{ClusterId, Environment, Error, Kind, NodeId, Result};
 
 /// The timeout for asking a peer for the members, and the pause after a failure.
-const ASK: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A member that must start over.
@@ -33,7 +33,7 @@ pub(crate) struct Rebuild {
 pub(super) enum Cause {
     OldCopy,
     Corrupt(Error),
-    /// It is ephemeral and was removed. If it knows that it was `drained`, its files are worthless.
+    /// It is ephemeral and was removed. If it knows that it was `drained`, its files are obsolete.
     Removed {
         drained: bool,
     },
@@ -106,14 +106,14 @@ impl Rebuild {
         self,
         directory: Arc<Directory>,
         mut config: NodeOptions,
-        seam: &Seam,
+        env: &Environment,
         deadline: Instant,
     ) -> Result<NodeOptions> {
         let cause = match &self.cause {
             Cause::OldCopy => Rejection::RolledBack.error(),
-            Cause::Corrupt(error) => error.again(),
+            Cause::Corrupt(error) => error.duplicate(),
             Cause::Removed { .. } => {
-                Error::new(Kind::InvalidArgument, "the node was removed from the cluster")
+                Error::invalid_argument("the node was removed from the cluster")
             }
         };
         tracing::warn!(node = %self.node, "{cause}; rejoining under a new id");
@@ -121,15 +121,15 @@ impl Rebuild {
             return Err(cause);
         }
         config.former = Some((self.cluster, self.peers));
-        let identity = Identity::new(seam);
+        let identity = Identity::new(env);
         let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
-        let pool = Pool::with_security(client, None, &config.limits, seam.clone(), self.security);
-        let seeker = Seeker {
+        let pool = Pool::with_security(client, None, &config.limits, env.clone(), self.security);
+        let joiner = Joiner {
             node: identity.node,
             address: &self.address,
             config: &config,
             pool: &pool,
-            seam,
+            env,
         };
         let joined = match self.cause {
             Cause::Corrupt(_) => {
@@ -138,7 +138,7 @@ impl Rebuild {
             _ => Ok(()),
         };
         let joined = match joined {
-            Ok(()) => seeker.find(deadline).await,
+            Ok(()) => joiner.join_or_bootstrap(deadline).await,
             Err(error) => Err(error),
         };
         pool.close().await;
@@ -184,7 +184,7 @@ async fn check_address(
     deadline: Instant,
 ) -> Result<()> {
     for peer in peers.iter().cycle() {
-        let routes = pool.address_peer(peer).call(message::Route {}.into(), ASK).await;
+        let routes = pool.address_peer(peer).call(message::Route {}.into(), REQUEST_TIMEOUT).await;
         match routes.and_then(message::Routes::try_from) {
             Ok(routes) => {
                 let moved = routes
@@ -193,12 +193,12 @@ async fn check_address(
                     .find(|member| member.node == node.0 && member.address != address);
                 return moved.map_or(Ok(()), |member| {
                     let message = "the member has another address; rebuild it there, or first remove it with `distkv remove`";
-                    Err(Error::new(Kind::InvalidArgument, message).with("node", node).with("member_address", &member.address))
+                    Err(Error::invalid_argument(message).with("node", node).with("member_address", &member.address))
                 });
             }
             Err(error) if Instant::now() + PAUSE >= deadline => return Err(error),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
-    Err(Error::new(Kind::InvalidArgument, "a rebuild needs addresses to join"))
+    Err(Error::invalid_argument("a rebuild needs addresses to join"))
 }

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use crate::node::context::{ClusterView, Departed, Departure, Disk};
 use crate::node::service::dispatch::Handlers;
-use crate::types::{Error, Kind};
+use crate::types::Error;
 
-/// Waits until the node has left, or was removed: its map says so, or another member does, for one that was
-/// away meanwhile gets no newer map. Then nothing of it serves any more; that nothing votes either is seen to
-/// by [`upkeep`](crate::node::replicas::reconciler), which would start it again otherwise.
+/// Waits for a departure, then stops serving. A removal is learned from the metadata or from a peer, because a node
+/// that was offline gets no further metadata. The [`reconciler`](crate::node::replicas::reconciler) stops the
+/// replicas, since it would otherwise restart them.
 pub(crate) async fn run(cluster: &ClusterView, departed: &Departed, handlers: Arc<Handlers>) {
-    let mut told = departed.subscribe();
+    let mut departures = departed.subscribe();
     let mut watch = cluster.metadata.watch();
     let departure = loop {
-        if let Some(departure) = told.borrow_and_update().clone() {
+        if let Some(departure) = departures.borrow_and_update().clone() {
             break departure;
         }
         if watch.borrow_and_update().removed.contains(&cluster.node) {
@@ -21,31 +21,30 @@ pub(crate) async fn run(cluster: &ClusterView, departed: &Departed, handlers: Ar
             continue;
         }
         tokio::select! {
-            // Both end with the node.
+            // Both channels close only on shutdown.
             _ = watch.changed() => {}
-            _ = told.changed() => {}
+            _ = departures.changed() => {}
         }
     };
-    handlers.depart(departure.clone());
+    handlers.close_with_cause(departure.clone());
     match departure {
         Departure::Removed => {
             tracing::info!(node = %cluster.node, "the node is no longer a member of the cluster");
         }
         Departure::Damaged(what) => {
             tracing::error!(node = %cluster.node, %what, "the node stopped serving because its stored data is unusable");
-            // As long as there are links the others take it for alive.
+            // Peers consider the node alive while its links are open.
             cluster.pool.close().await;
         }
     }
 }
 
-/// Why a node that is a member no longer cannot be started.
-pub(crate) fn refusal(disk: &Disk, departed: &Departed) -> Error {
+/// The start-up error of a node that was removed or whose storage has failed.
+pub(crate) fn start_error(disk: &Disk, departed: &Departed) -> Error {
     if let Some(Err(failure)) = departed.borrow().as_ref().map(Departure::outcome) {
         return failure;
     }
-    let error = Error::new(
-        Kind::InvalidArgument,
+    let error = Error::invalid_argument(
         "the node was removed from the cluster; start it with an empty data directory to join as a new node",
     );
     match disk.storage.directory() {

@@ -1,4 +1,4 @@
-//! A node that has started: what it tells its host, and how it stops.
+//! The handle of a running node, and its shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,20 +22,19 @@ use crate::types::{ClusterId, NodeId, Owner, Result};
 /// its tasks but does not wait for them.
 pub struct Node {
     pub(in crate::node) core: Arc<Core>,
-    pub(super) handlers: Door,
+    pub(super) handlers: HandlersGuard,
     pub(super) listen: SocketAddr,
     pub(super) http: Option<SocketAddr>,
     pub(super) tasks: JoinSet<()>,
-    // Held to the end: whoever opens the directory next must find everything written, and free.
+    // Dropped last, so that the next user of the directory finds all files written and closed.
     pub(super) directory: Option<Arc<Directory>>,
 }
 
-/// The way in, which closes when it is dropped. Links hold the handlers, these hold the node, and the
-/// node holds the links: a node that is given up half-way would otherwise keep itself, with its files,
-/// for ever.
-pub(super) struct Door(pub(super) Arc<Handlers>);
+/// Closes the handlers on drop. This breaks the reference cycle from links to handlers to the node and back, which
+/// would leak an abandoned node and its files.
+pub(super) struct HandlersGuard(pub(super) Arc<Handlers>);
 
-impl Drop for Door {
+impl Drop for HandlersGuard {
     fn drop(&mut self) {
         self.0.close();
     }
@@ -47,22 +46,22 @@ impl Node {
         self.core.cluster.node
     }
 
-    /// Its cluster.
+    /// The cluster's id.
     pub fn cluster(&self) -> ClusterId {
         self.core.cluster.id
     }
 
-    /// Where it listens.
+    /// The bound address.
     pub fn listen_address(&self) -> SocketAddr {
         self.listen
     }
 
-    /// Where it serves HTTP.
+    /// The bound HTTP address, if any.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http
     }
 
-    /// What others dial.
+    /// The advertised address.
     pub fn address(&self) -> &str {
         &self.core.cluster.address
     }
@@ -77,38 +76,36 @@ impl Node {
         Peer::local(self.handlers.0.clone(), local_caller(&self.core))
     }
 
-    /// Tells when the node serves no longer although nobody has closed it, and why.
+    /// Receives the reason if the node stops serving without being closed.
     pub fn departed(&self) -> watch::Receiver<Option<Departure>> {
         self.core.departed.subscribe()
     }
 
-    /// Stops the node: hands over what it leads, ends its tasks, puts everything on disk, and lets go of
-    /// the directory.
+    /// Stops the node: transfers leadership, stops its tasks, flushes its data and unlocks the directory.
     ///
     /// # Errors
-    /// What the disk says; `Internal` if something does not let go of the state in time. The node is
-    /// stopped all the same.
+    /// A disk error, or `Internal` if the engine is not released in time. The node is stopped either way.
     pub async fn stop(self) -> Result<()> {
         let Node { core, handlers, mut tasks, directory, .. } = self;
-        // First of all, so that nobody gives back what is handed over.
+        // Set first, so that peers do not transfer leadership back.
         core.host.stopping.store(true, Ordering::Release);
-        core.cluster.presence.closing.store(true, Ordering::Relaxed);
+        core.cluster.process.closing.store(true, Ordering::Relaxed);
         handlers.0.set_ready(false, false);
         core.service.outbox.drain().await;
         tasks.shutdown().await;
         core.host.release_read_leases().await;
         sweeper::before_stop(&core.host, &core.disk).await;
-        leadership::hand_over_all(&core.cluster, &core.host).await;
+        leadership::transfer_all(&core.cluster, &core.host).await;
         handlers.0.close();
         if let Err(error) = log_compaction::before_stop(&core.cluster, &core.host, &core.disk).await
         {
             tracing::warn!(%error, "cannot shrink the log before stopping");
         }
-        // The links before the replicas, so that nothing is asked of a replica that is stopping.
+        // Close the links first, so that no request reaches a stopping replica.
         core.cluster.pool.close().await;
         if core.disk.storage.log_is_full() {
-            // Nobody waits for room any more: they would not stop before there is some.
-            core.disk.storage.end_log();
+            // Fail the writes that wait for disk space, which would keep their replicas from stopping.
+            core.disk.storage.abort_log();
         }
         core.host.stop().await;
         core.cluster.metadata.stop().await;
@@ -118,7 +115,7 @@ impl Node {
         drop(core);
         let closed = close(storage.clone()).await;
         let released = release(storage).await;
-        // As root, this lists the directory.
+        // Dropping it can block: a root process then walks the directory to restore the files' owner.
         tokio::task::spawn_blocking(move || drop(directory)).await.unwrap_or(());
         closed.and(released)
     }

@@ -9,10 +9,10 @@ use crate::node::context::{ClusterView, Disk};
 use crate::node::storage::network;
 use crate::raft::blocking;
 use crate::types::config::NodeOptions;
-use crate::types::{Error, Kind, Result, level};
+use crate::types::{Error, Result, level};
 
 /// The timeout of the change, and the pause after it.
-const DECIDE: Duration = Duration::from_secs(2);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until it is dropped.
@@ -26,8 +26,15 @@ pub(super) async fn run(cluster: &ClusterView, disk: &Disk, options: &Arc<NodeOp
         }
         if let Some(change) = difference(cluster, options).filter(|_| state.level >= level::DEPLOYS)
         {
-            match cluster.decide(&change, DECIDE).await {
-                Ok(_) => tracing::info!(?change, "the node's settings have taken effect"),
+            match cluster.propose(&change, PROPOSE_TIMEOUT).await {
+                Ok(_) => {
+                    let zone = options.zone.as_deref().unwrap_or("none");
+                    let (weight, ephemeral) = (options.weight, options.ephemeral);
+                    let node = cluster.node;
+                    let change =
+                        format!("node {node}, zone {zone}, weight {weight}, ephemeral {ephemeral}");
+                    tracing::info!(change, "the node's settings have taken effect");
+                }
                 Err(error) => tracing::debug!(%error, "the node's settings are not committed yet"),
             }
             tokio::time::sleep(PAUSE).await;
@@ -82,7 +89,7 @@ pub(super) fn check_plain_open(cluster: &ClusterView, options: &NodeOptions) -> 
     match state.members.get(&cluster.node) {
         Some(me) if plain && state.members.len() > 1 && !local(&me.address) => {
             let cause = "the data directory belongs to a member of a cluster; open it with that member's listen address";
-            Err(Error::new(Kind::InvalidArgument, cause).with("member_address", &me.address))
+            Err(Error::invalid_argument(cause).with("member_address", &me.address))
         }
         _ => Ok(()),
     }

@@ -13,47 +13,47 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::bootstrap::{Seeker, found};
+use super::bootstrap::{Joiner, bootstrap_cluster};
 use super::incarnation;
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
 use super::rebuild::{Cause, Rebuild};
-use super::running::{Door, Node};
-use super::storage::{abandon, mend};
+use super::running::{HandlersGuard, Node};
+use super::storage::close_after_error;
 use super::{readiness, settings, tasks};
 use crate::metadata::{Metadata, MetadataOptions};
-use crate::node::context::{ClusterView, Core, Departure, Disk, KvService, Presence};
+use crate::node::context::{ClusterView, Core, Departure, Disk, KvService, ProcessState};
 use crate::node::host::Host;
 use crate::node::service::coordination::sweeper;
 use crate::node::storage::Storage;
-use crate::node::storage::corruption::Damage;
+use crate::node::storage::corruption::CorruptReplicas;
 use crate::node::storage::directory::{Directory, PEERS};
-use crate::node::storage::identity::{Identity, Place};
+use crate::node::storage::identity::{ClusterMembership, Identity};
 use crate::node::storage::network::with_recorded_settings;
 use crate::node::storage::space;
 use crate::raft::blocking;
 use crate::rpc::Pool;
 use crate::types::config::NodeOptions;
-use crate::types::{Error, GroupId, Kind, Result, Seam};
+use crate::types::{Environment, Error, GroupId, Kind, Result};
 use crate::wal::Tag;
 
-/// What is there before the node is: taken down again if it does not come to be.
-struct Ground {
+/// The resources acquired during start-up. They are released if it fails.
+struct Startup {
     directory: Option<Arc<Directory>>,
     identity: Identity,
-    /// Whether the identity was found rather than made.
-    known: bool,
+    /// Whether the identity was loaded from disk.
+    identity_loaded: bool,
     listen: SocketAddr,
     http: Option<SocketAddr>,
     address: String,
     pool: Pool,
-    handlers: Door,
+    handlers: HandlersGuard,
     config: NodeOptions,
-    seam: Seam,
+    env: Environment,
 }
 
-/// Bytes of requests that are let in at once, however little memory there is: one of the largest must fit.
-const LEAST_IN_FLIGHT: usize = 24 * 1024 * 1024;
+/// The lower bound on the in-flight budget, so that a request of the maximum size fits.
+const MIN_IN_FLIGHT_BYTES: usize = 24 * 1024 * 1024;
 
 impl Node {
     /// Starts a node; returns when it is a member of a cluster and can serve.
@@ -61,29 +61,29 @@ impl Node {
     /// # Errors
     /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
     /// `Internal`. Nothing is left running then.
-    pub async fn start(config: impl Into<NodeOptions>, seam: Seam) -> Result<Node> {
+    pub async fn start(config: impl Into<NodeOptions>, env: Environment) -> Result<Node> {
         let mut slot = None;
-        Node::start_in(&mut slot, config.into(), seam).await?;
+        Node::start_in(&mut slot, config.into(), env).await?;
         slot.ok_or_else(|| Error::internal("the started node is missing"))
     }
 
-    /// As [`start`](Node::start). The node is in `slot` as soon as it can get replicas, so that whoever cancels the start
+    /// As [`start`](Node::start). The node is in `slot` as soon as it can get replicas, so that a caller that cancels the start
     /// can still drain it.
     pub(super) async fn start_in(
         slot: &mut Option<Node>,
         config: NodeOptions,
-        seam: Seam,
+        env: Environment,
     ) -> Result<()> {
         config.validate()?;
         let mut config = blocking(move || with_recorded_settings(config)).await?;
         let deadline = Instant::now() + config.start_timeout;
         let mut rebuilt = false;
         loop {
-            let ground = Ground::lay(config.clone(), seam.clone(), rebuilt).await?;
+            let startup = Startup::acquire(config.clone(), env.clone(), rebuilt).await?;
             let (pool, handlers, directory) =
-                (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
-            let (member, mut start_over) = (ground.member(), None);
-            let error = match ground.build(slot, deadline, &mut start_over).await {
+                (startup.pool.clone(), startup.handlers.0.clone(), startup.directory.clone());
+            let (member, mut start_over) = (startup.rebuild_parameters(), None);
+            let error = match startup.build(slot, deadline, &mut start_over).await {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
@@ -94,30 +94,36 @@ impl Node {
                 (None, Some(member), Some(directory)) => (member.after(error, &config)?, directory),
                 _ => return Err(error),
             };
-            config = rebuild.replace(directory, config, &seam, deadline).await?;
+            config = rebuild.replace(directory, config, &env, deadline).await?;
             rebuilt = true;
         }
     }
 
     /// Starts answering requests, and starts the tasks.
-    async fn serve(&mut self, place: &Place, keeper: space::Keeper) -> Result<()> {
+    async fn serve(
+        &mut self,
+        membership: &ClusterMembership,
+        monitor: space::SpaceMonitor,
+    ) -> Result<()> {
         let core = &self.core;
         core.cluster.pool.incarnations().report(core.disk.storage.log_sequence.clone());
         self.handlers.0.open(core.clone());
-        if let Some(founding) = &place.founding {
-            found(&core.cluster, &core.options, founding.clone(), place.level).await?;
+        if let Some(bootstrap) = &membership.bootstrap {
+            bootstrap_cluster(&core.cluster, &core.options, bootstrap.clone(), membership.level)
+                .await?;
         }
-        tasks::spawn_all(&mut self.tasks, core, keeper, self.handlers.0.clone());
+        tasks::spawn_all(&mut self.tasks, core, monitor, self.handlers.0.clone());
         Ok(())
     }
 }
 
-impl Ground {
-    /// Takes hold of the directory and the port. `rebuilt` is whether its identity has just joined.
-    async fn lay(mut config: NodeOptions, seam: Seam, rebuilt: bool) -> Result<Ground> {
-        // What is under way is memory as well.
+impl Startup {
+    /// Locks the directory and binds the ports. `rebuilt` is whether its identity has just joined.
+    async fn acquire(mut config: NodeOptions, env: Environment, rebuilt: bool) -> Result<Startup> {
+        // In-flight requests count against the memory limit.
         let share = usize::try_from(config.storage.memory_limit / 4).unwrap_or(usize::MAX);
-        config.limits.inflight_bytes = config.limits.inflight_bytes.min(share.max(LEAST_IN_FLIGHT));
+        config.limits.inflight_bytes =
+            config.limits.inflight_bytes.min(share.max(MIN_IN_FLIGHT_BYTES));
         let directory = config.data_dir.as_deref().map(Directory::lock).transpose()?.map(Arc::new);
         let identity = match &directory {
             Some(directory) => {
@@ -125,30 +131,30 @@ impl Ground {
             }
             None => None,
         };
-        let known = identity.is_some();
-        let joining = identity.as_ref().is_some_and(|it| it.place.is_none()) && !rebuilt;
+        let identity_loaded = identity.is_some();
+        let joining = identity.as_ref().is_some_and(|it| it.membership.is_none()) && !rebuilt;
         if joining && directory.as_ref().is_some_and(|it| it.path().join(PEERS).exists()) {
-            // A rebuild was interrupted. A directory that knew a cluster never creates one.
+            // A rebuild was interrupted. A directory that belonged to a cluster never creates one.
             (config.bootstrap, config.bootstrap_expect) = (false, None);
         }
         // If an earlier join of an ephemeral node succeeded unnoticed, that id has been removed by now.
         let identity = identity.filter(|_| !(joining && config.ephemeral));
-        let identity = identity.unwrap_or_else(|| Identity::new(&seam));
+        let identity = identity.unwrap_or_else(|| Identity::new(&env));
         directory.iter().try_for_each(|directory| directory.check_tls(&config))?;
         let Listening { bound, http, address, pool, handlers } =
-            listen(&config, &identity, &seam).await?;
-        let handlers = Door(handlers);
-        Ok(Ground {
+            listen(&config, &identity, &env).await?;
+        let handlers = HandlersGuard(handlers);
+        Ok(Startup {
             directory,
             identity,
-            known,
+            identity_loaded,
             listen: bound,
             http,
             address,
             pool,
             handlers,
             config,
-            seam,
+            env,
         })
     }
 
@@ -159,28 +165,28 @@ impl Ground {
         deadline: Instant,
         start_over: &mut Option<Rebuild>,
     ) -> Result<()> {
-        let resumed = self.identity.place.is_some();
-        let (place, storage) = match self.identity.place.clone() {
-            Some(place) => {
-                self.seeker().check(place.cluster).await?;
+        let resumed = self.identity.membership.is_some();
+        let (membership, storage) = match self.identity.membership.clone() {
+            Some(membership) => {
+                self.joiner().check_cluster_id(membership.cluster).await?;
                 let directory = self.directory.as_deref();
                 directory.map_or(Ok(()), Storage::check)?;
-                // After opening, which makes room on a full disk.
+                // Record TLS after opening, which frees space on a full disk.
                 let storage = self.open().await?;
                 match self.record_tls().await {
-                    Ok(()) => (place, storage),
-                    Err(error) => return Err(abandon(Arc::new(storage), error).await),
+                    Ok(()) => (membership, storage),
+                    Err(error) => return Err(close_after_error(Arc::new(storage), error).await),
                 }
             }
-            None => self.settle(deadline).await?,
+            None => self.first_start(deadline).await?,
         };
         let storage = Arc::new(storage);
-        let built = self.run(&place, storage.clone(), resumed).await;
-        let (core, keeper) = match built {
+        let built = self.build_core(&membership, storage.clone(), resumed).await;
+        let (core, monitor) = match built {
             Ok(built) => built,
-            Err(error) => return Err(abandon(storage, error).await),
+            Err(error) => return Err(close_after_error(storage, error).await),
         };
-        // The node has it now. To stop a node that does not come up would wait for whoever holds it besides.
+        // If the start fails, stopping the node would wait for this reference.
         drop(storage);
         let node = slot.insert(Node {
             core,
@@ -193,30 +199,16 @@ impl Ground {
         let started = async {
             let core = node.core.clone();
             settings::check_plain_open(&core.cluster, &core.options)?;
-            if let Some(rejection) = incarnation::introduce(&core.cluster).await {
+            if let Some(rejection) = incarnation::announce(&core.cluster).await {
                 *start_over = Some(Rebuild::rejected(&core.cluster, rejection)?);
                 return Err(rejection.error());
             }
-            node.serve(&place, keeper).await?;
-            readiness::started(
-                &core.cluster,
-                &core.host,
-                &core.disk,
-                &core.departed,
-                &core.options,
-                resumed,
-                deadline,
-            )
-            .await?;
+            node.serve(&membership, monitor).await?;
+            readiness::started(&core, resumed, deadline).await?;
             sweeper::after_start(&core.service).await;
-            let founder = !resumed && place.founding.is_some();
-            let expected = core.options.bootstrap_expect.filter(|_| founder);
-            let mut readiness = Readiness::new(
-                core.cluster.clone(),
-                core.host.clone(),
-                node.handlers.0.clone(),
-                expected,
-            );
+            let bootstrapped = !resumed && membership.bootstrap.is_some();
+            let expected = core.options.bootstrap_expect.filter(|_| bootstrapped);
+            let mut readiness = Readiness::new(&core, node.handlers.0.clone(), expected);
             readiness.wait(&core.disk, &core.departed, (!resumed).then_some(deadline)).await?;
             node.tasks.spawn(readiness.run().boxed());
             Ok(())
@@ -227,17 +219,17 @@ impl Ground {
             if options.ephemeral && matches!(*departed.borrow(), Some(Departure::Removed)) {
                 *start_over = Some(Rebuild::removed(cluster));
             }
-            // The reason for stopping says more than what stopping might add.
+            // The start-up error is more useful than any error from stopping.
             drop(node.stop().await);
         }
         started
     }
 
-    /// What a rebuild needs to know, if the directory is a member's.
-    fn member(&self) -> Option<Rebuild> {
+    /// The parameters for a rebuild, if the directory belongs to a member.
+    fn rebuild_parameters(&self) -> Option<Rebuild> {
         Some(Rebuild {
             node: self.identity.node,
-            cluster: self.identity.place.as_ref()?.cluster,
+            cluster: self.identity.membership.as_ref()?.cluster,
             address: self.address.clone(),
             peers: self.config.join.clone(),
             security: self.pool.security().clone(),
@@ -245,33 +237,33 @@ impl Ground {
         })
     }
 
-    fn seeker(&self) -> Seeker<'_> {
-        Seeker {
+    fn joiner(&self) -> Joiner<'_> {
+        Joiner {
             node: self.identity.node,
             address: &self.address,
             config: &self.config,
             pool: &self.pool,
-            seam: &self.seam,
+            env: &self.env,
         }
     }
 
-    /// Opens the storage. Reading the log back may take seconds, so it has a thread of its own.
+    /// Opens the storage on a blocking thread, since log recovery may take seconds.
     async fn open(&self) -> Result<Storage> {
         let directory = self.directory.clone();
-        let (config, seed) = (self.config.storage.clone(), self.seam.entropy.next_u64());
+        let (config, seed) = (self.config.storage.clone(), self.env.entropy.next_u64());
         let (storage, peers, _directory) = blocking(move || {
             let path = directory.as_deref().map(Directory::path);
             if let Some(path) = path {
-                space::make_room(path, &config)?;
+                space::release_reserve_if_full(path, &config)?;
             }
             let storage = Storage::open(path, &config, seed)?;
             let peers = path.map(incarnation::load);
-            // If nobody waits any more, the storage is closed before the directory is free.
+            // If the start was cancelled, this order closes the storage before unlocking the directory.
             Ok((storage, peers, directory))
         })
         .await?;
         if let Some(peers) = peers {
-            peers.start(self.identity.node, &self.pool, &storage, &self.seam);
+            peers.start(self.identity.node, &self.pool, &storage, &self.env);
         }
         Ok(storage)
     }
@@ -284,32 +276,29 @@ impl Ground {
         blocking(move || directory.record_tls(&options)).await
     }
 
-    /// Finds a place in a cluster; it is on disk before anything is built on it.
-    async fn settle(&mut self, deadline: Instant) -> Result<(Place, Storage)> {
-        self.check_intent()?;
-        // The storage before the place: a node that cannot keep anything must not become a member, and
-        // a directory that has a place but no storage has lost it.
+    /// Joins or creates a cluster, and persists the membership before it is used.
+    async fn first_start(&mut self, deadline: Instant) -> Result<(ClusterMembership, Storage)> {
+        self.check_not_joining()?;
+        // Open storage first: a node that cannot store data must not become a member, and a directory with a
+        // membership but no storage is treated as having lost its data.
         let storage = self.open().await?;
-        match self.take_place(&storage, deadline).await {
-            Ok(place) => Ok((place, storage)),
-            Err(error) => Err(abandon(Arc::new(storage), error).await),
+        match self.acquire_membership(&storage, deadline).await {
+            Ok(membership) => Ok((membership, storage)),
+            Err(error) => Err(close_after_error(Arc::new(storage), error).await),
         }
     }
 
-    /// A directory that was used to look for a cluster is not used to found one: the node's id may have
-    /// been let in although the answer was lost.
-    fn check_intent(&self) -> Result<()> {
+    /// A directory that has tried to join must not bootstrap: the join may have succeeded with its response lost.
+    fn check_not_joining(&self) -> Result<()> {
         let config = &self.config;
         match &self.directory {
             Some(directory)
-                if self.known
+                if self.identity_loaded
                     && config.join.is_empty() && config.former.is_none()
                     && !config.bootstrap
                     && config.bootstrap_expect.is_none() =>
             {
-                Err(Error::new(
-                    Kind::InvalidArgument,
-                    "the data directory was used to join a cluster; give it addresses to join, or delete it to bootstrap a new cluster",
+                Err(Error::invalid_argument("the data directory was used to join a cluster; give it addresses to join, or delete it to bootstrap a new cluster",
                 )
                 .with("data_dir", directory.path().display()))
             }
@@ -317,32 +306,39 @@ impl Ground {
         }
     }
 
-    async fn take_place(&mut self, storage: &Storage, deadline: Instant) -> Result<Place> {
-        if !self.known && !storage.is_empty()? {
+    async fn acquire_membership(
+        &mut self,
+        storage: &Storage,
+        deadline: Instant,
+    ) -> Result<ClusterMembership> {
+        if !self.identity_loaded && !storage.is_empty()? {
             return Err(Error::new(
                 Kind::Corruption,
                 "the data directory has lost its identity file; delete the directory to join as a new node",
             ));
         }
-        // The id goes to disk before it is told to anybody: a join whose answer is lost is asked for
-        // again under the same id.
+        // Persist the id first, so that a join whose response is lost is retried with the same id.
         if let Some(directory) = self.directory.as_ref().filter(|_| !self.config.join.is_empty()) {
             self.identity.save(directory.path())?;
         }
-        let place = self.seeker().find(deadline).await?;
+        let membership = self.joiner().join_or_bootstrap(deadline).await?;
         self.record_tls().await?;
-        self.identity.place = Some(place.clone());
+        self.identity.membership = Some(membership.clone());
         if let Some(directory) = &self.directory {
             self.identity.save(directory.path())?;
         }
-        self.pool.set_cluster(place.cluster);
-        Ok(place)
+        self.pool.set_cluster(membership.cluster);
+        Ok(membership)
     }
 
-    async fn metadata(&self, place: &Place, storage: &Storage) -> Result<Metadata> {
-        let tag = Tag { group: GroupId::Metadata, replica: place.metadata };
+    async fn metadata(
+        &self,
+        membership: &ClusterMembership,
+        storage: &Storage,
+    ) -> Result<Metadata> {
+        let tag = Tag { group: GroupId::Metadata, replica: membership.metadata };
         Metadata::start(MetadataOptions {
-            replica: place.metadata,
+            replica: membership.metadata,
             log: storage.log(tag)?,
             engine: storage.engine(),
             pool: self.pool.clone(),
@@ -353,22 +349,22 @@ impl Ground {
     }
 
     /// Starts the metadata replica.
-    async fn run(
+    async fn build_core(
         &self,
-        place: &Place,
+        membership: &ClusterMembership,
         storage: Arc<Storage>,
         resumed: bool,
-    ) -> Result<(Arc<Core>, space::Keeper)> {
+    ) -> Result<(Arc<Core>, space::SpaceMonitor)> {
         let node = self.identity.node;
-        let damage = Arc::new(Damage::load(storage.directory())?);
-        // What is held back is given back before anything needs it.
-        let (keeper, space) = space::Keeper::new(&storage)?;
-        let metadata = match self.metadata(place, &storage).await {
-            // What was opened failed at once, as when merging comes upon a damaged file.
+        let corruption = Arc::new(CorruptReplicas::load(storage.directory())?);
+        // On a full disk, this releases the reserve before anything needs the space.
+        let (monitor, space) = space::SpaceMonitor::new(&storage)?;
+        let metadata = match self.metadata(membership, &storage).await {
+            // Storage failed right after opening, for example because compaction hit a corrupt file.
             Err(error) if storage.failure().is_some() => {
                 tracing::error!(%error, "disk failure; reopening storage");
-                mend(&storage, &damage).await?;
-                self.metadata(place, &storage).await?
+                storage.recover(&corruption).await?;
+                self.metadata(membership, &storage).await?
             }
             started => started?,
         };
@@ -377,19 +373,19 @@ impl Ground {
             self.config.config.clone(),
             self.pool.clone(),
             storage.clone(),
-            self.seam.clone(),
-            damage,
+            self.env.clone(),
+            corruption,
             metadata.clone(),
         )?;
         let cluster = Arc::new(ClusterView {
-            id: place.cluster,
+            id: membership.cluster,
             node,
             address: self.address.clone(),
             timers: self.config.timers.clone(),
             pool: self.pool.clone(),
             metadata,
-            presence: Presence::new(&self.config, !resumed),
-            vitals: Mutex::default(),
+            process: ProcessState::new(&self.config, !resumed),
+            peer_health: Mutex::default(),
             leader_backoff: Mutex::default(),
             round_trips: Mutex::default(),
             policy_confirmed: Mutex::default(),
@@ -405,7 +401,7 @@ impl Ground {
                 disk: disk.clone(),
                 outbox: Default::default(),
                 leases_expired: Default::default(),
-                seam: self.seam.clone(),
+                env: self.env.clone(),
             },
             options,
             cluster,
@@ -419,8 +415,8 @@ impl Ground {
             compaction: Default::default(),
             inspecting: Default::default(),
             counters: Default::default(),
-            seam: self.seam.clone(),
+            env: self.env.clone(),
         });
-        Ok((core, keeper))
+        Ok((core, monitor))
     }
 }

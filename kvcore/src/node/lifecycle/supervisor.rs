@@ -20,7 +20,7 @@ use crate::node::service::dispatch::Handlers;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
 use crate::types::config::NodeOptions;
-use crate::types::{Error, NodeId, Result, Seam, level};
+use crate::types::{Environment, Error, NodeId, Result, level};
 
 /// The pause after a failed attempt, and the timeout of a metadata change.
 const RETRY: Duration = Duration::from_secs(1);
@@ -61,9 +61,13 @@ impl Handler for Current {
 
 impl Supervisor {
     /// Starts the node. After a failure or a cancellation, call [`close`](Supervisor::close) too.
-    pub(crate) fn start(&self, options: NodeOptions, seam: Seam) -> BoxFuture<'static, Result<()>> {
+    pub(crate) fn start(
+        &self,
+        options: NodeOptions,
+        env: Environment,
+    ) -> BoxFuture<'static, Result<()>> {
         let slot = self.node.clone();
-        Box::pin(async move { Node::start_in(&mut *slot.lock().await, options, seam).await })
+        Box::pin(async move { Node::start_in(&mut *slot.lock().await, options, env).await })
     }
 
     /// Begins to watch the started node. `describe` gets it, and the handles that stay valid if it rejoins.
@@ -104,7 +108,7 @@ impl Supervisor {
     }
 }
 
-/// Restarts the node after each removal that nobody asked for.
+/// Restarts the node after each unrequested removal.
 async fn supervise(
     slot: Slot,
     stopping: Arc<Mutex<()>>,
@@ -113,23 +117,23 @@ async fn supervise(
 ) {
     let mut slot = slot.lock().await;
     while let Some(node) = &*slot {
-        let (cluster, mut ended, mut asked) = (&node.core.cluster, node.departed(), false);
+        let (cluster, mut ended, mut requested) = (&node.core.cluster, node.departed(), false);
         *current.0.write() = (node.id(), node.handlers.0.clone());
         tokio::select! {
             biased;
-            () = follow_leave(cluster, &mut asked) => {}
+            () = follow_leave(cluster, &mut requested) => {}
             _ = ended.wait_for(Option::is_some) => {}
         }
         let departure = ended.borrow().clone();
         // Below that level only an operator removes a member.
-        if asked
+        if requested
             || cluster.state().level < level::DEPLOYS
             || !matches!(departure, Some(Departure::Removed))
         {
             departed.send_replace(departure);
             return;
         }
-        let (mut options, seam) = (NodeOptions::clone(&node.core.options), node.core.seam.clone());
+        let (mut options, env) = (NodeOptions::clone(&node.core.options), node.core.env.clone());
         options.former = Some((cluster.id, rebuild::peers(cluster)));
         options.listen = node.listen.to_string();
         options.http_listen = node.http.map(|address| address.to_string());
@@ -140,29 +144,30 @@ async fn supervise(
             tracing::warn!(%error, "the removed node did not stop cleanly");
         }
         drop(uninterrupted);
-        while let Err(error) = Node::start_in(&mut slot, options.clone(), seam.clone()).await {
+        while let Err(error) = Node::start_in(&mut slot, options.clone(), env.clone()).await {
             tracing::error!(%error, "cannot join the cluster again; will retry");
             tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-/// Cancels the leave of an unfinished drain, then tracks in `asked` whether a leave has been requested since.
-async fn follow_leave(cluster: &ClusterView, asked: &mut bool) {
+/// Cancels the leave of an unfinished drain, then tracks in `requested` whether a leave has been requested since.
+async fn follow_leave(cluster: &ClusterView, requested: &mut bool) {
     let (node, mut watch) = (cluster.node, cluster.metadata.watch());
     // The last run may have ended before it learned that its leave was committed.
-    while !cluster.presence.first_start
+    while !cluster.process.first_start
         && (access::sync(cluster).await.is_err() || cluster.state().is_draining(node))
     {
         if cluster.state().is_draining(node)
-            && let Err(error) = cluster.decide(&Change::CancelLeave { node }, RETRY).await
+            && let Err(error) = cluster.propose(&Change::CancelLeave { node }, RETRY).await
         {
             tracing::debug!(%error, "cannot cancel the leave yet");
         }
         tokio::time::sleep(RETRY / 10).await;
     }
     loop {
-        *asked = watch.borrow_and_update().members.get(&node).map_or(*asked, |me| me.leaving);
+        *requested =
+            watch.borrow_and_update().members.get(&node).map_or(*requested, |me| me.leaving);
         if watch.changed().await.is_err() {
             return;
         }

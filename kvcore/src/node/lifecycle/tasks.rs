@@ -20,12 +20,12 @@ use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::key_groups;
 use crate::node::service::transactions::resolver;
-use crate::node::storage::space::Keeper;
+use crate::node::storage::space::SpaceMonitor;
 
 pub(super) fn spawn_all(
     tasks: &mut JoinSet<()>,
     core: &Arc<Core>,
-    keeper: Keeper,
+    monitor: SpaceMonitor,
     handlers: Arc<Handlers>,
 ) {
     // Takes the function, the parts that it borrows, and any further argument.
@@ -36,7 +36,7 @@ pub(super) fn spawn_all(
         }};
     }
     spawn!(reconciler::run, [cluster, host, disk, backups, departed]);
-    spawn!(disk_monitor::run, [host, disk, departed], keeper);
+    spawn!(disk_monitor::run, [host, disk, departed], monitor);
     spawn!(disk_stall::run, [host, disk, cluster.timers]);
     spawn!(log_compaction::run, [cluster, host, disk]);
     spawn!(reclaim::run, [host, disk]);
@@ -55,7 +55,7 @@ pub(super) fn spawn_all(
     spawn!(resolver::run, [service]);
     spawn!(key_groups::driver::run, [service]);
     spawn!(sweeper::run, [service]);
-    spawn!(scrub::run, [cluster, host, disk, counters, options, seam]);
+    spawn!(scrub::run, [cluster, host, disk, counters, options, env]);
     spawn!(report::run, [host, disk]);
     spawn!(discovery::run, [host, cluster, options]);
     spawn!(settings::run, [cluster, disk, options]);

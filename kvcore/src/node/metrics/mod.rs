@@ -70,7 +70,7 @@ impl Metrics {
             .for_each(|counter| counter.inc());
     }
 
-    /// The text format. `core` is `None` while the node is not running. Blocks.
+    /// Renders the text format. `core` is `None` while the node is not running. Blocks.
     pub(crate) fn render(&self, core: Option<&Core>, ready: bool) -> Result<String> {
         let mut families = self.registry.gather();
         families.extend(state::sample(core, ready).map_err(failed)?.gather());

@@ -8,16 +8,16 @@ use prometheus::{Gauge, GaugeVec, Opts, Registry, Result};
 use crate::partition::Replica;
 use crate::types::queue::{QueueStats, queue_label};
 
-/// The most queues that have series of their own on one node.
-const LABELLED: usize = 100;
+/// Maximum queues with their own series on one node.
+const MAX_LABELLED: usize = 100;
 
 /// Adds the metrics to a registry. Blocks.
 pub(super) fn sample(registry: &Registry, replicas: &[Arc<Replica>]) -> Result<()> {
     let leaders = replicas.iter().filter(|replica| replica.group().leads());
     let mut queues =
         Vec::from_iter(leaders.flat_map(|replica| replica.all_queue_stats().unwrap_or_default()));
-    let options = |name: &str, what: &str| {
-        Opts::new(name, format!("{what}, in the partitions that this node leads."))
+    let options = |name: &str, help: &str| {
+        Opts::new(name, format!("{help}, in the partitions that this node leads."))
             .namespace("distkv")
     };
     let each = |of: fn(&QueueStats) -> u64| queues.iter().map(move |(_, stats)| of(stats));
@@ -28,10 +28,10 @@ pub(super) fn sample(registry: &Registry, replicas: &[Arc<Replica>]) -> Result<(
         ("queue_jobs_claimed", each(|it| it.claimed).sum(), "Jobs that consumers are working on"),
         ("queue_jobs_dead", each(|it| it.dead).sum(), "Jobs in dead-letter lists"),
         ("queue_oldest_age_seconds", each(|it| it.oldest_age.as_secs()).max().unwrap_or(0), "The longest that a job has been ready"),
-        ("queues_omitted", queues.len().saturating_sub(LABELLED) as u64, "Queues without series of their own"),
+        ("queues_omitted", queues.len().saturating_sub(MAX_LABELLED) as u64, "Queues without series of their own"),
     ];
-    for (name, value, what) in totals {
-        let gauge = Gauge::with_opts(options(name, what))?;
+    for (name, value, help) in totals {
+        let gauge = Gauge::with_opts(options(name, help))?;
         gauge.set(value as f64);
         registry.register(Box::new(gauge))?;
     }
@@ -39,7 +39,7 @@ pub(super) fn sample(registry: &Registry, replicas: &[Arc<Replica>]) -> Result<(
     // Half of the series go to the queues with the most dead jobs, so that neither kind of alert hides the other.
     queues.sort_by_key(|(_, stats)| Reverse((stats.dead, stats.oldest_age)));
     queues
-        .get_mut(LABELLED / 2..)
+        .get_mut(MAX_LABELLED / 2..)
         .unwrap_or_default()
         .sort_by_key(|(_, stats)| Reverse(stats.oldest_age));
     let jobs =
@@ -47,7 +47,7 @@ pub(super) fn sample(registry: &Registry, replicas: &[Arc<Replica>]) -> Result<(
     let wait =
         options("queue_wait_seconds", "How long the first ready job of each queue has waited");
     let wait = GaugeVec::new(wait, &["queue"])?;
-    for (prefix, stats) in queues.into_iter().take(LABELLED) {
+    for (prefix, stats) in queues.into_iter().take(MAX_LABELLED) {
         let QueueStats { ready, delayed, claimed, dead, oldest_age } = stats;
         let queue = queue_label(&prefix);
         for (state, count) in

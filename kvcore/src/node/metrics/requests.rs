@@ -22,7 +22,7 @@ pub(crate) const BUCKETS: [f64; 16] = [
     5.0, 10.0,
 ];
 /// A request that takes this long is logged.
-const SLOW: Duration = Duration::from_millis(500);
+const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// The request metrics of one node.
 pub(crate) struct Requests {
@@ -48,7 +48,7 @@ pub(crate) struct InFlight {
     caller: Arc<Caller>,
     series: usize,
     keys: usize,
-    begun: Instant,
+    started: Instant,
     timeout: Duration,
     error: Option<Kind>,
 }
@@ -108,7 +108,7 @@ impl Requests {
         {
             totals.requests += series.requests.get();
             totals.keys += series.keys.get();
-            if !series.is_meant_to_wait() {
+            if !series.is_long_poll() {
                 let metric = series.seconds.metric();
                 let histogram = metric.get_histogram();
                 let counts = histogram.get_bucket().iter().map(|bucket| bucket.cumulative_count());
@@ -130,13 +130,13 @@ impl Requests {
         timeout: Duration,
     ) -> Option<InFlight> {
         let (series, keys) = (request.name.label?, request.permission.keys());
-        // Without a result, its deadline has passed or its caller has given up.
+        // If dropped without a result, the request timed out or was cancelled.
         Some(InFlight {
             requests: self.clone(),
             caller: caller.clone(),
             series,
             keys,
-            begun: Instant::now(),
+            started: Instant::now(),
             timeout,
             error: Some(Kind::Cancelled),
         })
@@ -144,7 +144,7 @@ impl Requests {
 }
 
 impl Series {
-    fn is_meant_to_wait(&self) -> bool {
+    fn is_long_poll(&self) -> bool {
         matches!(self.operation, "lock" | "claim")
     }
 }
@@ -157,9 +157,9 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let (all, took) = (&self.requests, self.begun.elapsed());
+        let (all, took) = (&self.requests, self.started.elapsed());
         let Some(series) = all.series.get(self.series) else { return };
-        // A caller counts its timeout from a little earlier.
+        // The caller's timeout started slightly earlier.
         if self.error == Some(Kind::Cancelled) && took >= self.timeout.mul_f32(0.9) {
             self.error = Some(Kind::Timeout);
         }
@@ -174,8 +174,8 @@ impl Drop for InFlight {
             all.failures
                 .fetch_add((kind.retryable() || kind == Kind::Internal).into(), Ordering::Relaxed);
         }
-        if took >= SLOW
-            && !series.is_meant_to_wait()
+        if took >= SLOW_THRESHOLD
+            && !series.is_long_poll()
             && let Some(suppressed) = all.slow.admit(all.created.elapsed())
         {
             let (duration_ms, outcome) =

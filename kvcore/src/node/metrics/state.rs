@@ -31,11 +31,9 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     registry.register(Box::new(core.disk.storage.sync_seconds.clone()))?;
     core.host.local_reads.register(&registry)?;
 
-    let (status, own, state) = (
-        status::report(&core.cluster, &core.host, &core.disk).status,
-        report::own(&core.cluster, &core.host, &core.disk),
-        core.cluster.state(),
-    );
+    let status = status::report(&core.cluster, &core.host, &core.disk).status;
+    let own = report::local_health(&core.cluster, &core.host, &core.disk);
+    let state = core.cluster.state();
     let info = Opts::new("node_info", "The node's identity and version.");
     add(
         info.const_label("node", &status.node)
@@ -107,7 +105,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
         ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
         ("wal_bytes", core.disk.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
-        ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
+        ("disk_free_bytes", own.free_bytes, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
         ("disk_stalled", Some(own.stalled.into()), "Whether the disk has stopped completing log writes."),
         ("memory_limit_bytes", Some(core.options.storage.memory_limit), "The memory_limit setting."),
@@ -135,7 +133,7 @@ fn under_replicated(cluster: &ClusterView) -> usize {
 }
 
 fn lag(host: &Host) -> u64 {
-    host.groups_that(Group::leads).iter().map(Group::largest_lag).max().unwrap_or(0)
+    host.groups_matching(Group::leads).iter().map(Group::largest_lag).max().unwrap_or(0)
 }
 
 fn resident_memory() -> Option<u64> {

@@ -2,8 +2,8 @@
 //!
 //! - `restore` creates the data directory of a new cluster's first node from a backup.
 //! - `survivor` reads the replicas of a stopped node, and replays their logs in memory. `readable` skips corrupt keys.
-//! - `salvage` chooses among those of several nodes, reports what may be missing, and writes a backup. `leaves` says
-//!   which partitions there are.
+//! - `salvage` picks the best replicas of several nodes, reports possible losses and writes a backup.
+//! - `leaves` determines the partition layout.
 
 #[cfg(feature = "rocksdb")]
 mod leaves;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::engine::{BULK_BYTES, Family, Measure, Page, View, keys};
+use crate::engine::{BULK_BYTES, Family, Page, PageLimits, View, keys};
 use crate::types::{GroupId, Result};
 
-/// A view without a range of the data. Only for ascending pages.
-struct Without {
+/// A view that hides one range of data keys. Supports only ascending pages.
+struct GapView {
     view: Arc<dyn View>,
     gap: Range<Vec<u8>>,
 }
@@ -33,18 +33,18 @@ pub(super) fn readable_part(
         show(&gap.start),
         show(&gap.end)
     ));
-    Ok(Arc::new(Without { view, gap }))
+    Ok(Arc::new(GapView { view, gap }))
 }
 
 /// Removes readable keys from one end of a range. True if all are readable.
 fn narrow(view: &dyn View, range: &mut Range<Vec<u8>>, reverse: bool) -> bool {
-    // A page is read as a whole or not at all, so smaller ones get closer.
+    // A page read fails as a whole, so smaller pages get closer to the corrupt block.
     for items in [4096, 64, 2] {
         while let Ok(page) = view.page(
             Family::Data,
             range.clone(),
             reverse,
-            Measure { items, bytes: BULK_BYTES, whole: 0, head: 0 },
+            PageLimits { items, bytes: BULK_BYTES, whole: 0, head: 0 },
         ) {
             let Some(last) = page.items.last().filter(|_| page.more) else { return true };
             match reverse {
@@ -56,7 +56,7 @@ fn narrow(view: &dyn View, range: &mut Range<Vec<u8>>, reverse: bool) -> bool {
     false
 }
 
-impl View for Without {
+impl View for GapView {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         self.view.get(family, key)
     }
@@ -66,22 +66,22 @@ impl View for Without {
         family: Family,
         range: Range<Vec<u8>>,
         reverse: bool,
-        measure: Measure,
+        page_limits: PageLimits,
     ) -> Result<Page> {
         if family != Family::Data {
-            return self.view.page(family, range, reverse, measure);
+            return self.view.page(family, range, reverse, page_limits);
         }
         let before = range.start.clone()..range.end.clone().min(self.gap.start.clone());
         let after = range.start.max(self.gap.end.clone())..range.end;
         let first = if before.is_empty() {
             None
         } else {
-            Some(self.view.page(family, before, reverse, measure)?)
+            Some(self.view.page(family, before, reverse, page_limits)?)
         };
         match first.filter(|page| !page.items.is_empty()) {
             Some(page) => Ok(Page { more: page.more || !after.is_empty(), ..page }),
             None if after.is_empty() => Ok(Page { items: Vec::new(), more: false }),
-            None => self.view.page(family, after, reverse, measure),
+            None => self.view.page(family, after, reverse, page_limits),
         }
     }
 }

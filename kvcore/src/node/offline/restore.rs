@@ -1,7 +1,7 @@
 //! Creates the data directory of a new cluster's first node from a backup.
 //!
-//! The result is the directory of a founder that has not started yet, except that its groups already have state. A marker
-//! file keeps nodes out until it is complete.
+//! The result is the directory of a bootstrap node that has not started yet, except that its groups already have
+//! state. A marker file prevents nodes from opening it until it is complete.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -13,15 +13,15 @@ use crate::metadata::{Metadata, Policy, State};
 use crate::node::storage::directory::{
     Directory, LOCK, LOG, PEERS, RESTORING, STATE, SUBDIRECTORIES, TLS_REQUIRED, is_empty_dir,
 };
-use crate::node::storage::identity::{self, Identity, Place};
+use crate::node::storage::identity::{self, ClusterMembership, Identity};
 use crate::partition::Importer;
 use crate::raft::offline;
 use crate::types::config::{ClusterConfig, StorageConfig};
 use crate::types::os::private_file;
-use crate::types::{ClusterId, Error, GroupId, Kind, PartitionId, Result, Revision, Seam, level};
+use crate::types::{ClusterId, Environment, Error, GroupId, PartitionId, Result, Revision, level};
 use crate::wal::{self, Tag, Wal};
 
-/// What the new cluster starts with, besides keys.
+/// The new cluster's initial settings.
 struct Plan {
     config: ClusterConfig,
     revision: Revision,
@@ -30,8 +30,8 @@ struct Plan {
     auto_partitions: bool,
 }
 
-/// Restores a backup into a directory without distkv data. An error from `proceed` ends it. On failure it removes what it
-/// has created.
+/// Restores a backup into a directory without distkv data. An error from `proceed` aborts the restore. On failure,
+/// the files created are removed.
 ///
 /// # Errors
 /// `InvalidArgument` for a directory that is in use or has data; as [`Reader::open`] and [`Reader::read_all`]; `StorageFull`.
@@ -39,11 +39,11 @@ pub fn restore(
     source: Source,
     dir: &Path,
     options: &RestoreOptions,
-    seam: &Seam,
+    env: &Environment,
     proceed: &dyn Fn(Progress) -> Result<()>,
 ) -> Result<BackupInfo> {
     let reader = Reader::open(source)?;
-    let plan = Plan::new(&reader, options, seam)?;
+    let plan = Plan::new(&reader, options, env)?;
     let (had_dir, had_lock) = (dir.exists(), dir.join(LOCK).exists());
     let directory = Directory::lock(dir)?;
     let dir = directory.path();
@@ -53,18 +53,18 @@ pub fn restore(
     {
         let message =
             "the data directory already holds a node's data; restore into a new or empty directory";
-        return Err(Error::new(Kind::InvalidArgument, message).with("data_dir", dir.display()));
+        return Err(Error::invalid_argument(message).with("data_dir", dir.display()));
     }
     let restore = || {
         private_file().open(dir.join(RESTORING))?.sync_all()?;
         clear(dir)?;
-        let info = plan.write(reader, dir, seam, proceed)?;
+        let info = plan.write(reader, dir, env, proceed)?;
         fs::remove_file(dir.join(RESTORING))?;
         File::open(dir)?.sync_all()?;
         Ok(info)
     };
     restore().inspect_err(|_| {
-        // The marker stays if anything else does.
+        // Keep the marker unless everything else was removed.
         if clear(dir).is_ok() {
             drop(fs::remove_file(dir.join(RESTORING)));
             if !had_lock {
@@ -77,13 +77,13 @@ pub fn restore(
     })
 }
 
-/// Durably removes what a restore writes.
+/// Durably removes the files of a restore.
 fn clear(dir: &Path) -> Result<()> {
     for path in
         [identity::NAME, "identity.new", TLS_REQUIRED, LOG, STATE].map(|name| dir.join(name))
     {
         if path.is_dir() && !is_empty_dir(&path) {
-            // With the dot, a linked directory is emptied too. A mount point stays.
+            // The trailing dot also empties a symlinked directory. A mount point stays.
             drop(fs::remove_dir_all(path.join(".")));
             drop(fs::remove_dir(&path));
         } else if path.is_file() {
@@ -98,7 +98,7 @@ fn clear(dir: &Path) -> Result<()> {
 }
 
 impl Plan {
-    fn new(reader: &Reader, options: &RestoreOptions, seam: &Seam) -> Result<Plan> {
+    fn new(reader: &Reader, options: &RestoreOptions, env: &Environment) -> Result<Plan> {
         let (header, settings) = (reader.header(), &reader.header().settings);
         let config = ClusterConfig {
             partitions: options.partitions.unwrap_or(settings.partitions),
@@ -112,7 +112,7 @@ impl Plan {
         for change in header.restored_access(options) {
             policy = policy.changed(change, crate::types::access::secret()?)?;
         }
-        let revision = header.restored_revision(options.revision_floor, seam.clock.wall_ms())?;
+        let revision = header.restored_revision(options.revision_floor, env.clock.wall_ms())?;
         let auto_partitions = header.auto_partitions && config.partitions == 1;
         Ok(Plan { config, revision, policy, auto_split: header.auto_split, auto_partitions })
     }
@@ -121,7 +121,7 @@ impl Plan {
         self,
         reader: Reader,
         dir: &Path,
-        seam: &Seam,
+        env: &Environment,
         proceed: &dyn Fn(Progress) -> Result<()>,
     ) -> Result<BackupInfo> {
         if reader.header().tls {
@@ -138,16 +138,16 @@ impl Plan {
         let options =
             wal::Options { segment_bytes: StorageConfig::MIN_LOG_SEGMENT, ..Default::default() };
         let (wal, mut batch) = (Wal::open(&dir.join(LOG), options)?, Batch::new());
-        let node = Identity::new(seam).node;
+        let node = Identity::new(env).node;
         let partitions = (0..self.config.partitions).map(PartitionId);
         let mut tags = partitions
-            .map(|id| Tag { group: GroupId::Partition(id), replica: State::founding_replica(id) })
+            .map(|id| Tag { group: GroupId::Partition(id), replica: State::bootstrap_replica(id) })
             .chain([Tag { group: GroupId::Metadata, replica: Metadata::FOUNDER }]);
         let created = wal.establish().and_then(|()| {
             tags.try_for_each(|tag| offline::create(&wal.log(tag)?, node, &mut batch))
         });
         created.and(wal.close())?;
-        let mut state = State::unfounded(self.policy, self.auto_split, rules);
+        let mut state = State::before_bootstrap(self.policy, self.auto_split, rules);
         state.scale.auto_partitions = self.auto_partitions;
         batch.put(Family::Meta, keys::state(GroupId::Metadata), state.encode()?);
         importer.write(&batch)?;
@@ -159,26 +159,26 @@ impl Plan {
             total: info.file_bytes,
         })?;
 
-        let cluster = ClusterId(seam.next_u128().max(1));
-        let place = Place {
+        let cluster = ClusterId(env.next_u128().max(1));
+        let membership = ClusterMembership {
             cluster,
             metadata: Metadata::FOUNDER,
-            founding: Some(self.config),
+            bootstrap: Some(self.config),
             level: level::SUPPORTED,
         };
-        Identity { node, place: Some(place) }.save(dir).map(|()| info)
+        Identity { node, membership: Some(membership) }.save(dir).map(|()| info)
     }
 }
 
-/// Without the write buffer of a node, because a backup is sorted already.
+/// Opens the engine without a node's write buffer, because a backup is already sorted.
 #[cfg(feature = "rocksdb")]
 fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
     use crate::engine::{DiskEngine, RocksOptions};
-    // It uses the quarter that is for memtables, and hardly reads.
+    // A restore hardly reads, so it uses only the quarter of the memory limit reserved for memtables.
     let options = RocksOptions {
         memory_limit: 256 << 20,
         max_open_files: 64,
-        // A quarter of them flush, which is most of the work.
+        // A quarter of the jobs flush, which is most of the work.
         background_jobs: 8,
         compaction_rate: 16 << 30,
     };
@@ -187,5 +187,5 @@ fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
 
 #[cfg(not(feature = "rocksdb"))]
 fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
-    Ok(Arc::new(crate::engine::WholeEngine::open(dir)?))
+    Ok(Arc::new(crate::engine::SingleFileEngine::open(dir)?))
 }

@@ -1,6 +1,6 @@
 //! Makes a backup from the data directories that survived a lost quorum, and reports what it may lack.
 //!
-//! Each group comes from its most advanced readable replica. The groups may be of different instants.
+//! Each group comes from its most advanced readable replica. The groups may reflect different points in time.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,17 +25,17 @@ use crate::types::{Error, GroupId, Kind, Layout, PartitionId, Result, limits};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Survival {
-    /// A quorum of its replicas: no acknowledged write is missing.
+    /// A quorum of its replicas survived: no acknowledged write is missing.
     Complete,
-    /// Fewer: the last acknowledged writes may be missing.
+    /// Less than a quorum survived: the last acknowledged writes may be missing.
     MayLackWrites,
-    /// Only a part of one replica can be read. The findings say which.
+    /// Only a part of one replica can be read. The findings identify it.
     Partial,
     /// No readable replica.
     Missing,
 }
 
-/// Where a partition or the metadata comes from.
+/// The salvage result for a partition or the metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SalvagedGroup {
@@ -61,7 +61,7 @@ pub struct DoubtfulTransaction {
     pub keys: Vec<String>,
 }
 
-/// What a salvaged backup holds, and what it may lack.
+/// The contents and possible losses of a salvaged backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SalvageReport {
@@ -71,11 +71,11 @@ pub struct SalvageReport {
     pub groups: Vec<SalvagedGroup>,
     /// The transactions that may be applied in part. One that was finished on all survivors cannot be listed.
     pub transactions: Vec<DoubtfulTransaction>,
-    /// One sentence for each thing that could not be read.
+    /// One sentence per read failure.
     pub findings: Vec<String>,
 }
 
-/// The survivors of a cluster, locked and read. Their files are never changed.
+/// A cluster's surviving data directories, locked and read. Their files are never changed.
 pub struct Salvage {
     report: SalvageReport,
     header: Header,
@@ -106,7 +106,7 @@ impl Salvage {
         let read = |view: Arc<dyn View>| Ok((metadata::stored(view.as_ref())?, 0));
         let state: State =
             report.choose(&survivors, GroupId::Metadata, &read, None)?.unwrap_or_default();
-        let settings = if state.founded() {
+        let settings = if state.is_bootstrapped() {
             state.current_config()
         } else {
             report.guess_settings(&survivors)
@@ -114,7 +114,7 @@ impl Salvage {
         report.cluster = first.map_or(state.cluster, |first| first.0).to_string();
 
         let (mut exports, mut summaries) = (Vec::new(), Vec::new());
-        let known = if state.founded() {
+        let known = if state.is_bootstrapped() {
             state.table.layout.clone()
         } else {
             Layout::new(settings.partitions)
@@ -145,7 +145,8 @@ impl Salvage {
             // A survivor that had not finished the split has the leaf's keys in an ancestor.
             for ancestor in layout.ancestry(leaf).skip(1).filter(|it| surviving.contains(it)) {
                 if found.is_none()
-                    && let Some((summary, export)) = report.instead(&choose, ancestor)?
+                    && let Some((summary, export)) =
+                        report.substitute_ancestor(&choose, ancestor)?
                 {
                     found = Some((summary, export.restricted(layout.tokens(leaf))));
                 }
@@ -163,7 +164,7 @@ impl Salvage {
         }
         let commits = partition::commits(&summaries);
         for (export, summary) in exports.iter().zip(&summaries) {
-            report.add_doubts(export, summary, &summaries, &commits)?;
+            report.add_in_doubt_transactions(export, summary, &summaries, &commits)?;
         }
         let commits = Vec::from_iter(commits);
         // The metadata may be older than a partition.
@@ -190,7 +191,7 @@ impl Salvage {
         Ok(Salvage { report, header, exports, _survivors: survivors })
     }
 
-    /// What the backup will hold, and what it may lack.
+    /// The contents and possible losses of the backup.
     pub fn report(&self) -> &SalvageReport {
         &self.report
     }
@@ -220,7 +221,7 @@ impl Salvage {
     }
 }
 
-/// Reads a replica completely. Returns what is wanted of it, and its number of keys.
+/// Reads a replica completely. Returns the extracted data and the number of keys.
 type Check<'a, T> = &'a dyn Fn(Arc<dyn View>) -> Result<(T, u64)>;
 
 impl SalvageReport {
@@ -286,7 +287,7 @@ impl SalvageReport {
     }
 
     /// Chooses an ancestor in place of the missing leaf that was added last.
-    fn instead<T>(
+    fn substitute_ancestor<T>(
         &mut self,
         choose: &dyn Fn(&mut SalvageReport, PartitionId) -> Result<Option<T>>,
         ancestor: PartitionId,
@@ -306,7 +307,7 @@ impl SalvageReport {
     }
 
     fn guess_settings(&mut self, survivors: &[Survivor]) -> ClusterConfig {
-        // More roots than there were make every surviving partition a root, so none is left out.
+        // Overestimating the root count makes every surviving partition a root, so none is omitted.
         let highest = leaves::surviving(survivors).last().map_or(0, |id| id.0);
         let partitions = (highest + 1).next_power_of_two().min(limits::PARTITIONS);
         self.findings.push(format!(
@@ -316,7 +317,7 @@ impl SalvageReport {
     }
 
     /// Adds the unfinished transactions of a partition whose other side may be out of date.
-    fn add_doubts(
+    fn add_in_doubt_transactions(
         &mut self,
         export: &Export,
         own: &Summary,
@@ -327,16 +328,16 @@ impl SalvageReport {
             let name = GroupId::Partition(id).to_string();
             self.groups.iter().any(|it| it.group == name && it.survival == Survival::Complete)
         };
-        let mut doubts = Vec::new();
+        let mut in_doubt = Vec::new();
         for attempt in &own.prepared {
-            // The home may have lost its decision, or have deleted it after this partition resolved.
+            // The home partition may have lost its decision, or have deleted it after this partition resolved.
             let aborted = complete(attempt.home) && complete(own.partition);
             if !commits.contains(attempt) && !aborted {
                 let mut keys = Vec::new();
                 export.staged(*attempt, &mut |write, _| {
                     keys.push(write.key().escape_ascii().to_string())
                 })?;
-                doubts.push(DoubtfulTransaction { partition: own.partition.0, keys });
+                in_doubt.push(DoubtfulTransaction { partition: own.partition.0, keys });
             }
         }
         for (attempt, participant) in &own.committed {
@@ -346,10 +347,10 @@ impl SalvageReport {
                 .any(|other| other.partition == *participant && other.prepared.contains(attempt));
             let resolved = complete(*participant) && complete(own.partition);
             if !staged && !resolved {
-                doubts.push(DoubtfulTransaction { partition: participant.0, keys: Vec::new() });
+                in_doubt.push(DoubtfulTransaction { partition: participant.0, keys: Vec::new() });
             }
         }
-        self.transactions.extend(doubts);
+        self.transactions.extend(in_doubt);
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::engine::{Engine, MemoryEngine, RocksEngine, ScratchEngine, View, keys};
-use crate::node::storage::corruption::Damage;
+use crate::node::storage::corruption::CorruptReplicas;
 use crate::node::storage::directory::{Directory, LOG, SNAPSHOTS, STATE};
 use crate::node::storage::identity::Identity;
 use crate::raft::offline;
@@ -19,20 +19,20 @@ pub(super) struct Survivor {
     pub(super) path: PathBuf,
     /// `None` if its identity file is lost.
     pub(super) cluster: Option<ClusterId>,
-    /// The replicas of which it has a log or a state.
+    /// The replicas for which it has a log or state.
     pub(super) tags: BTreeSet<Tag>,
-    /// The partitions of which it has applied entries.
+    /// The partitions with applied entries.
     pub(super) stored: Vec<PartitionId>,
-    /// Gives the limits with which the logs of partitions are replayed.
+    /// Determines the limits used to replay partition logs.
     pub(super) layout: Layout,
     state: Arc<dyn View>,
     wal: Option<wal::Inspection>,
     interrupted: Vec<Interrupted>,
-    damage: Option<Damage>,
+    corruption: Option<CorruptReplicas>,
     _lock: Option<Directory>,
 }
 
-/// A replica after its whole log.
+/// A replica with its log fully replayed.
 pub(super) struct Candidate {
     pub(super) position: Position,
     pub(super) view: Arc<dyn View>,
@@ -46,7 +46,7 @@ fn empty() -> Result<Arc<dyn View>> {
     MemoryEngine::new(0).view()
 }
 
-/// Turns a failure into a finding. What a newer version wrote is not guessed at.
+/// Records a failure as a finding. Data in a newer format remains an error.
 pub(super) fn tolerate<T>(
     read: Result<T>,
     path: &Path,
@@ -66,12 +66,12 @@ impl Survivor {
     /// # Errors
     /// `InvalidArgument` if the directory is missing, in use or not a data directory; `Unsupported`.
     pub(super) fn open(path: &Path, findings: &mut Vec<String>) -> Result<Survivor> {
-        let lock = Directory::hold(path)?;
+        let lock = Directory::lock_read_only(path)?;
         lock.iter().try_for_each(Directory::check_restored)?;
         if !path.join(LOG).exists() && !path.join(STATE).exists() {
             let message =
                 "the directory holds no distkv data; name the data directory of a stopped node";
-            return Err(Error::new(Kind::InvalidArgument, message).with("data_dir", path.display()));
+            return Err(Error::invalid_argument(message).with("data_dir", path.display()));
         }
         let identity = tolerate(Identity::load(path), path, findings)?.flatten();
         let wal = tolerate(wal::inspect(&path.join(LOG)), path, findings)?;
@@ -101,18 +101,20 @@ impl Survivor {
         Ok(Survivor {
             layout: Layout::default(),
             path: path.to_owned(),
-            cluster: identity.and_then(|identity| identity.place).map(|place| place.cluster),
+            cluster: identity
+                .and_then(|identity| identity.membership)
+                .map(|membership| membership.cluster),
             tags,
             stored: partitions,
             state,
             wal,
             interrupted,
-            damage: tolerate(Damage::load(Some(path)), path, findings)?,
+            corruption: tolerate(CorruptReplicas::load(Some(path)), path, findings)?,
             _lock: lock,
         })
     }
 
-    /// Replays a replica, if anything of it can be used.
+    /// Replays a replica; `None` if it is unusable.
     pub(super) fn replay(&self, tag: Tag, findings: &mut Vec<String>) -> Result<Option<Candidate>> {
         let located = |error: Error| error.with("group", tag.group).with("replica", tag.replica);
         let Some((engine, replayed)) =
@@ -120,16 +122,17 @@ impl Survivor {
         else {
             return Ok(None);
         };
-        let whole =
+        let fully_replayed =
             tolerate(replayed.stopped_by.map(located).map_or(Ok(()), Err), &self.path, findings)?
                 .is_some();
-        let marked = match (tag.group, &self.damage) {
-            (GroupId::Partition(partition), Some(damage)) => {
-                damage.of(partition) == Some(tag.replica)
+        let marked = match (tag.group, &self.corruption) {
+            (GroupId::Partition(partition), Some(corruption)) => {
+                corruption.get(partition) == Some(tag.replica)
             }
-            (_, damage) => damage.is_none(),
+            (_, corruption) => corruption.is_none(),
         };
-        let intact = whole && !marked && self.wal.as_ref().is_some_and(|wal| wal.damage.is_empty());
+        let intact =
+            fully_replayed && !marked && self.wal.as_ref().is_some_and(|wal| wal.damage.is_empty());
         let view = engine.view()?;
         Ok(replayed.position.map(|position| Candidate {
             position,
@@ -152,8 +155,8 @@ impl Survivor {
             return Err(Error::new(Kind::Unavailable, message));
         }
         // A new replica has only its log until the engine is flushed.
-        let below = if stored.is_some() { self.state.clone() } else { empty()? };
-        let engine: Arc<dyn Engine> = Arc::new(ScratchEngine::new(below));
+        let base = if stored.is_some() { self.state.clone() } else { empty()? };
+        let engine: Arc<dyn Engine> = Arc::new(ScratchEngine::new(base));
         let mut machine = match tag.group {
             GroupId::Metadata => metadata::state_machine(engine.clone()),
             GroupId::Partition(id) => {

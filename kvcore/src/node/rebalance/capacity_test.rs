@@ -1,92 +1,91 @@
 use super::*;
 use crate::metadata::Move;
-use crate::node::rebalance::plan::tests::{member, settled};
+use crate::node::rebalance::plan::tests::{balanced_cluster, member};
 use crate::placement::Replica;
 use crate::types::ReplicaId;
-use crate::types::config::Retune;
 
 #[test]
-fn a_node_takes_a_few_at_a_time_and_no_more_than_it_has_room_for() {
-    let mut state = settled(3, 16);
-    let change = Retune { moves_per_node: Some(2), ..Retune::default() };
-    state.tuning = state.tuning.changed(&change).unwrap();
+fn incoming_moves_are_limited_by_count_and_free_space() {
+    let mut state = balanced_cluster(3, 16);
+    state.tuning.moves_per_node = 2;
     let sizes: BTreeMap<PartitionId, u64> = (0..16).map(|p| (PartitionId(p), 100)).collect();
     let p = PartitionId;
-    let rooms = BTreeMap::from([(NodeId(1), None), (NodeId(2), Some(250)), (NodeId(3), Some(100))]);
+    let free_space =
+        BTreeMap::from([(NodeId(1), None), (NodeId(2), Some(250)), (NodeId(3), Some(100))]);
     let all = (1..=3).map(NodeId).collect();
-    let mut berths = Berths::new(&state, &all, &rooms, sizes.clone());
-    assert!(berths.take(NodeId(1), p(0)) && berths.take(NodeId(1), p(1)));
-    assert!(!berths.take(NodeId(1), p(2)), "two at a time");
-    assert!(berths.take(NodeId(2), p(0)));
-    assert!(!berths.take(NodeId(3), p(0)), "it would be full");
-    assert!(!berths.take(NodeId(4), p(0)), "it cannot be reached");
-    // What is under way counts.
+    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
+    assert!(capacity.try_reserve(NodeId(1), p(0)) && capacity.try_reserve(NodeId(1), p(1)));
+    assert!(!capacity.try_reserve(NodeId(1), p(2)), "two at a time");
+    assert!(capacity.try_reserve(NodeId(2), p(0)));
+    assert!(!capacity.try_reserve(NodeId(3), p(0)), "it would be full");
+    assert!(!capacity.try_reserve(NodeId(4), p(0)), "it cannot be reached");
+    // Moves in flight use capacity.
     let add = Some(Replica { id: ReplicaId(7), node: NodeId(2) });
     let step = Move { add, remove: None, lost: false };
     state.moves.insert(p(5), step);
-    let mut berths = Berths::new(&state, &all, &rooms, sizes.clone());
-    assert!(berths.take(NodeId(2), p(0)));
-    assert!(!berths.take(NodeId(2), p(1)));
-    // But not if it cannot arrive.
+    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
+    assert!(capacity.try_reserve(NodeId(2), p(0)));
+    assert!(!capacity.try_reserve(NodeId(2), p(1)));
+    // Unless their partition has no quorum.
     let few = BTreeSet::from([NodeId(2)]);
-    assert!(decides(&state, p(5), &all) && !decides(&state, p(5), &few));
-    let mut berths = Berths::new(&state, &few, &rooms, sizes);
-    assert!(berths.take(NodeId(2), p(0)) && berths.take(NodeId(2), p(1)));
+    assert!(quorum_reachable(&state, p(5), &all) && !quorum_reachable(&state, p(5), &few));
+    let mut capacity = MoveCapacity::new(&state, &few, &free_space, sizes);
+    assert!(capacity.try_reserve(NodeId(2), p(0)) && capacity.try_reserve(NodeId(2), p(1)));
 }
 
 #[test]
-fn what_is_missing_goes_to_another_node_if_a_disk_is_full_and_what_balances_does_not() {
-    let mut state = settled(6, 16);
+fn only_repairs_are_redirected_from_a_full_disk() {
+    let mut state = balanced_cluster(6, 16);
     let p = PartitionId(0);
-    let held: Vec<NodeId> = state.destined(p).iter().map(|replica| replica.node).collect();
+    let held: Vec<NodeId> = state.target_replicas(p).iter().map(|replica| replica.node).collect();
     let others: Vec<u64> = (1..=6).filter(|node| !held.contains(&NodeId(*node))).collect();
     let [full, near, far] = others[..] else { panic!("{others:?}") };
-    // One in the zone of a replica that stays, and one in a zone of its own.
+    // `near` shares a zone with a remaining replica; `far` does not.
     let zone = |name: &str| Some(name.to_owned());
     member(&mut state, held[1].0).zone = zone("a");
     member(&mut state, near).zone = zone("a");
     member(&mut state, far).zone = zone("b");
     let all: BTreeSet<NodeId> = state.members.keys().copied().collect();
-    let rooms = |full: &[u64]| -> BTreeMap<NodeId, Option<u64>> {
-        let room = |node: &NodeId| Some(if full.contains(&node.0) { 0 } else { 1000 });
-        all.iter().map(|node| (*node, room(node))).collect()
+    let free_space = |full: &[u64]| -> BTreeMap<NodeId, Option<u64>> {
+        let free_bytes = |node: &NodeId| Some(if full.contains(&node.0) { 0 } else { 1000 });
+        all.iter().map(|node| (*node, free_bytes(node))).collect()
     };
     let sizes = BTreeMap::from([(p, 100), (PartitionId(1), 100)]);
     let step = Step { partition: p, add: Some(NodeId(full)), remove: Some(held[0]) };
-    let assigned =
-        |state: &State, rooms| Berths::new(state, &all, &rooms, sizes.clone()).assign(state, &step);
+    let assigned = |state: &State, free_space| {
+        MoveCapacity::new(state, &all, &free_space, sizes.clone()).assign(state, &step)
+    };
 
-    assert_eq!(assigned(&state, rooms(&[])), Some(NodeId(full)));
-    assert_eq!(assigned(&state, rooms(&[full])), None, "nothing is missing");
+    assert_eq!(assigned(&state, free_space(&[])), Some(NodeId(full)));
+    assert_eq!(assigned(&state, free_space(&[full])), None, "not a repair");
     member(&mut state, held[0].0).dead = true;
-    assert_eq!(assigned(&state, rooms(&[])), Some(NodeId(full)));
-    assert_eq!(assigned(&state, rooms(&[full])), Some(NodeId(far)));
-    assert_eq!(assigned(&state, rooms(&[full, far])), Some(NodeId(near)));
-    assert_eq!(assigned(&state, rooms(&[full, far, near])), None);
-    // One that has enough to do, or cannot be reached, is waited for.
-    let mut away = rooms(&[far]);
+    assert_eq!(assigned(&state, free_space(&[])), Some(NodeId(full)));
+    assert_eq!(assigned(&state, free_space(&[full])), Some(NodeId(far)));
+    assert_eq!(assigned(&state, free_space(&[full, far])), Some(NodeId(near)));
+    assert_eq!(assigned(&state, free_space(&[full, far, near])), None);
+    // A move waits for a busy or unreachable target.
+    let mut away = free_space(&[far]);
     away.remove(&NodeId(full));
     assert_eq!(assigned(&state, away), None);
-    let mut berths = Berths::new(&state, &all, &rooms(&[]), sizes.clone());
-    assert!(berths.take(NodeId(full), PartitionId(1)));
-    assert_eq!(berths.assign(&state, &step), None);
+    let mut capacity = MoveCapacity::new(&state, &all, &free_space(&[]), sizes.clone());
+    assert!(capacity.try_reserve(NodeId(full), PartitionId(1)));
+    assert_eq!(capacity.assign(&state, &step), None);
 }
 
 #[test]
-fn what_may_be_of_any_size_is_put_on_no_disk() {
-    let mut state = settled(4, 16);
+fn a_partition_of_unknown_size_is_not_assigned_to_a_disk() {
+    let mut state = balanced_cluster(4, 16);
     let all: BTreeSet<NodeId> = state.members.keys().copied().collect();
     let (one, other) = (NodeId(1), NodeId(2));
-    let rooms = BTreeMap::from([(one, Some(1000)), (other, None)]);
+    let free_space = BTreeMap::from([(one, Some(1000)), (other, None)]);
     let (known, unknown) = (PartitionId(0), PartitionId(1));
     let sizes = BTreeMap::from([(known, 100)]);
-    let mut berths = Berths::new(&state, &all, &rooms, sizes.clone());
-    assert!(!berths.take(one, unknown) && berths.take(one, known));
-    assert!(berths.take(other, unknown), "memory has its own limit");
-    // Nor is anything put beside it.
-    let change = Retune { moves_per_node: Some(2), ..Retune::default() };
-    state.tuning = state.tuning.changed(&change).unwrap();
+    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
+    assert!(!capacity.try_reserve(one, unknown) && capacity.try_reserve(one, known));
+    assert!(capacity.try_reserve(other, unknown), "memory has its own limit");
+    // An incoming replica of unknown size blocks further moves to its node.
+    state.tuning.moves_per_node = 2;
     let add = Some(Replica { id: ReplicaId(7), node: one });
     state.moves.insert(unknown, Move { add, remove: None, lost: false });
-    assert!(!Berths::new(&state, &all, &rooms, sizes).take(one, known));
+    assert!(!MoveCapacity::new(&state, &all, &free_space, sizes).try_reserve(one, known));
 }

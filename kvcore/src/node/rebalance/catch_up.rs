@@ -6,34 +6,30 @@ use std::time::Duration;
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
-use crate::node::storage::space::Level;
 use crate::types::ReplicaId;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// A move may make no progress for the dead node timeout, within these bounds.
-const SHORTEST: Duration = Duration::from_secs(10);
-const LONGEST: Duration = Duration::from_secs(60);
+const MIN_STALL: Duration = Duration::from_secs(10);
+const MAX_STALL: Duration = Duration::from_secs(60);
 /// It may take this many times as long while a snapshot is in flight: installing one shows no progress.
 const INSTALLING: u32 = 10;
 
-/// The best that a new replica has reached. A snapshot that starts over is no progress.
+/// A new replica's best progress so far. A restarted snapshot does not count as progress.
 #[derive(Default)]
 struct Progress {
-    least_lag: Option<u64>,
-    most_sent: u64,
+    min_lag: Option<u64>,
+    max_sent: u64,
     stalled: Duration,
 }
 
 impl Progress {
     fn sample(&mut self, lag: Option<u64>, sent: u64) {
-        let least_lag = self.least_lag.into_iter().chain(lag).min();
+        let min_lag = self.min_lag.into_iter().chain(lag).min();
         self.stalled += if sent > 0 { PERIOD / INSTALLING } else { PERIOD };
-        if least_lag != self.least_lag || sent > self.most_sent {
-            *self = Progress {
-                least_lag,
-                most_sent: self.most_sent.max(sent),
-                stalled: Duration::ZERO,
-            };
+        if min_lag != self.min_lag || sent > self.max_sent {
+            *self =
+                Progress { min_lag, max_sent: self.max_sent.max(sent), stalled: Duration::ZERO };
         }
     }
 }
@@ -44,26 +40,27 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
     loop {
         host.pause(PERIOD).await;
         let (state, mut before) = (cluster.state(), std::mem::take(&mut watched));
-        let limit = state.tuning.dead_node_timeout().clamp(SHORTEST, LONGEST);
+        let limit = state.tuning.dead_node_timeout().clamp(MIN_STALL, MAX_STALL);
         for (&partition, &step) in state.moves.iter().filter(|(_, step)| !step.lost) {
             let (Some(target), Some(replica)) = (step.add, host.replica(partition)) else {
                 continue;
             };
             let group = replica.group();
-            if !group.leads() || group.follows_closely(target.id) {
+            if !group.leads() || group.is_caught_up(target.id) {
                 continue;
             }
             let mut progress = before.remove(&target.id).unwrap_or_default();
             let staging = disk.storage.staging();
             let sent = staging.sent(group.tag().group);
             // Waiting for this node, or behind other snapshots that the target receives, is not the target's fault.
-            let incoming = state.moves.values().filter(|other| other.leads_to(target.node)).count();
+            let incoming =
+                state.moves.values().filter(|other| other.adds_replica_on(target.node)).count();
             let limit = if incoming > 1 { limit * INSTALLING } else { limit };
-            if sent > 0 || (!staging.is_busy() && disk.space.level() == Level::Plenty) {
+            if sent > 0 || (!staging.is_busy() && !disk.is_full()) {
                 progress.sample(group.lag_of(target.id), sent);
             }
             if progress.stalled >= limit
-                && cluster.decide(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
+                && cluster.propose(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
             {
                 tracing::warn!(%partition, node = %target.node, "abandoned a move whose target does not catch up; check that node's disk and network");
             }

@@ -4,6 +4,8 @@
 //! up, then one joint consensus change promotes it and removes the old one. A leader that is to be
 //! removed transfers leadership first. Progress is always read from the group itself, so any later
 //! leader can resume an interrupted move.
+//!
+//! Before the voters change, the move is *bound* in the metadata: it cannot be aborted until it is released.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -13,7 +15,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::leadership::{REST, STEP, Transfers, max_latency_for_move, successors};
+use super::leadership::{
+    POLL_INTERVAL, TRANSFER_COOLDOWN, Transfers, max_latency_for_move, successors,
+};
 use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
@@ -23,28 +27,27 @@ use crate::placement;
 use crate::raft::Voters;
 use crate::types::{Error, Kind, PartitionId, ReplicaId, Result};
 
-/// How often the mover looks when nothing changes.
+/// The poll interval while the metadata does not change.
 const PERIOD: Duration = Duration::from_millis(100);
-/// How long one step of a move may take before it is looked at anew.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How long one decision may take.
-const DECIDE: Duration = Duration::from_secs(5);
-/// How long a group's membership may differ from the map with no move under way, before it is put
-/// right. The map here may be older than the change.
-const SETTLE: Duration = Duration::from_secs(3);
+/// The timeout of one attempt to advance a move.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a group's membership may differ from the metadata, with no move in flight, before it is repaired. The
+/// local metadata may be stale.
+const REPAIR_DELAY: Duration = Duration::from_secs(3);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
     let mut watch = cluster.metadata.watch();
     let mut moving = JoinSet::new();
     let mut busy = BTreeSet::new();
-    let mut odd = BTreeMap::new();
+    let mut mismatched_since = BTreeMap::new();
     let mut transfers = Transfers::default();
     loop {
         while let Some(ended) = moving.try_join_next() {
             match ended {
                 Ok(partition) => drop(busy.remove(&partition)),
-                // A task that panicked does not say which partition it was; all may be tried again.
+                // The partition of a panicked task is unknown, so allow all to be retried.
                 Err(_) => busy.clear(),
             }
         }
@@ -53,9 +56,12 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
         for replica in &led {
             let partition = replica.partition();
             let step = state.moves.get(&partition).copied();
-            let Some(step) = step.or_else(|| repair(cluster, replica, &mut odd)) else { continue };
+            let Some(step) = step.or_else(|| repair(cluster, replica, &mut mismatched_since))
+            else {
+                continue;
+            };
             if busy.insert(partition) {
-                moving.spawn(carry_out(cluster.clone(), replica.clone(), step));
+                moving.spawn(execute(cluster.clone(), replica.clone(), step));
             }
         }
         transfers.step(cluster, disk, &led).await;
@@ -63,26 +69,26 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
     }
 }
 
-/// A step that moves nothing but makes the group's membership what the map says, if that is overdue.
+/// Returns an empty move that resets the group's membership to the metadata, if they have differed for too long.
 fn repair(
     cluster: &ClusterView,
     replica: &Replica,
-    odd: &mut BTreeMap<PartitionId, Instant>,
+    mismatched_since: &mut BTreeMap<PartitionId, Instant>,
 ) -> Option<Move> {
     let (partition, now) = (replica.partition(), replica.group().voters());
-    let destined = cluster.state().destined(partition);
-    let placed: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
+    let target_replicas = cluster.state().target_replicas(partition);
+    let placed: BTreeSet<ReplicaId> = target_replicas.iter().map(|replica| replica.id).collect();
     if now.voters == placed && now.learners.is_empty() && !now.joint {
-        odd.remove(&partition);
+        mismatched_since.remove(&partition);
         return None;
     }
-    let since = *odd.entry(partition).or_insert_with(Instant::now);
-    (since.elapsed() > SETTLE).then_some(Move { add: None, remove: None, lost: false })
+    let since = *mismatched_since.entry(partition).or_insert_with(Instant::now);
+    (since.elapsed() > REPAIR_DELAY).then_some(Move { add: None, remove: None, lost: false })
 }
 
-async fn carry_out(cluster: Arc<ClusterView>, replica: Arc<Replica>, step: Move) -> PartitionId {
+async fn execute(cluster: Arc<ClusterView>, replica: Arc<Replica>, step: Move) -> PartitionId {
     let partition = replica.partition();
-    let done = tokio::time::timeout(PATIENCE, advance(&cluster, &replica, step)).await;
+    let done = tokio::time::timeout(ATTEMPT_TIMEOUT, advance(&cluster, &replica, step)).await;
     match done {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%partition, %error, "move is blocked; will retry"),
@@ -91,49 +97,50 @@ async fn carry_out(cluster: Arc<ClusterView>, replica: Arc<Replica>, step: Move)
     partition
 }
 
-/// Goes on with a move, as far as it goes now.
+/// Advances a move as far as is possible now.
 async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> Result<()> {
     let (partition, group) = (replica.partition(), replica.group());
-    let term = group.leads_in().ok_or_else(|| lost(replica))?;
+    let term = group.leads_in().ok_or_else(|| leadership_lost(replica))?;
     release(cluster, replica, term).await?;
-    let under_way = Some(step).filter(|step| step.add.is_some() || step.remove.is_some());
-    let destined = cluster.state().destined(partition);
-    for coming in &destined {
+    let in_flight = Some(step).filter(|step| step.add.is_some() || step.remove.is_some());
+    let target_replicas = cluster.state().target_replicas(partition);
+    for incoming in &target_replicas {
         let now = group.voters();
-        if now.voters.contains(&coming.id) {
+        if now.voters.contains(&incoming.id) {
             continue;
         }
-        if !now.learners.contains(&coming.id) {
-            group.add_learner(coming.id, coming.node).await?;
+        if !now.learners.contains(&incoming.id) {
+            group.add_learner(incoming.id, incoming.node).await?;
         }
-        let over = || cluster.state().moves.get(&partition).copied() != under_way;
-        until(replica, || group.follows_closely(coming.id) || over()).await?;
+        let ended = || cluster.state().moves.get(&partition).copied() != in_flight;
+        wait_until(replica, || group.is_caught_up(incoming.id) || ended()).await?;
     }
-    let voting: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
+    let voting: BTreeSet<ReplicaId> = target_replicas.iter().map(|replica| replica.id).collect();
     check_majority(replica, &voting)?;
     check_repaired(cluster, partition, step)?;
-    let asked = question(&cluster.state(), partition, under_way, destined, &group.voters());
-    cluster.decide(&asked, DECIDE).await?;
+    let change =
+        bind_or_confirm(&cluster.state(), partition, in_flight, target_replicas, &group.voters());
+    cluster.propose(&change, PROPOSE_TIMEOUT).await?;
 
     let leaving = !voting.contains(&replica.id());
     let mut voters = voting.clone();
     if leaving {
         voters.insert(replica.id());
     }
-    // To decide took a moment.
+    // Check again, since the commit took time.
     check_majority(replica, &voting)?;
     let now = group.voters();
     if now.voters != voters || now.joint {
         group.change_voters(&voters, false, term).await?;
     }
-    until(replica, || group.settled(&voters)).await?;
-    let strangers: BTreeSet<ReplicaId> =
+    wait_until(replica, || group.settled(&voters)).await?;
+    let stale_learners: BTreeSet<ReplicaId> =
         group.voters().learners.difference(&voting).copied().collect();
-    if !strangers.is_empty() {
-        group.remove_learners(&strangers).await?;
+    if !stale_learners.is_empty() {
+        group.remove_learners(&stale_learners).await?;
     }
     if leaving {
-        // The next leader finds the move as it is and does the rest.
+        // The next leader finishes the move.
         let max_latency = max_latency_for_move(&cluster.state());
         let successor =
             successors(cluster, slice::from_ref(replica), max_latency).await.0.remove(&partition);
@@ -144,53 +151,50 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
             )
             .with("partition", partition)
         })?;
-        replica.hand_over(successor).await?;
-        let rest = Instant::now() + REST;
-        while group.leads() && Instant::now() < rest {
-            group.changed(STEP).await;
+        replica.transfer_leadership(successor).await?;
+        let deadline = Instant::now() + TRANSFER_COOLDOWN;
+        while group.leads() && Instant::now() < deadline {
+            group.changed(POLL_INTERVAL).await;
         }
         return Ok(());
     }
-    match under_way {
-        Some(step) => {
-            cluster.decide(&Change::CommitMove { partition, step }, DECIDE).await.map(drop)
-        }
-        None => Ok(()),
+    if let Some(step) = in_flight {
+        cluster.propose(&Change::CommitMove { partition, step }, PROPOSE_TIMEOUT).await?;
     }
+    Ok(())
 }
 
-/// What metadata is asked before a group is made to follow the map. That may be older here than what has been agreed on
-/// since, and the group would go back to members that are gone. And once it follows nobody else can tell who votes, so
-/// the move is bound first. Where the group has begun to, the move is bound, and cannot have been released since: then
-/// it is enough that it is still in force, and the map need not be written anew.
-fn question(
+/// The metadata change that must succeed before the group's membership changes. Stale local metadata could otherwise
+/// restore removed members. Once the membership is changing, only the group knows its voters, so the move is bound
+/// first. If it has already begun to change, the move is bound and cannot have been released, so a confirmation
+/// suffices, which does not rewrite the metadata.
+fn bind_or_confirm(
     state: &State,
     partition: PartitionId,
     step: Option<Move>,
-    destined: Vec<placement::Replica>,
+    target_replicas: Vec<placement::Replica>,
     now: &Voters,
 ) -> Change {
     let placed = state.table.assignment(partition).into_iter().flat_map(|p| &p.replicas);
     let placed: BTreeSet<ReplicaId> = placed.map(|replica| replica.id).collect();
     let begun = state.bound.contains_key(&partition) && (now.joint || now.voters != placed);
     match step {
-        Some(step) if !begun => Change::Bind { partition, step, destined },
-        step => Change::Confirm { partition, step, destined },
+        Some(step) if !begun => Change::Bind { partition, step, destined: target_replicas },
+        step => Change::Confirm { partition, step, destined: target_replicas },
     }
 }
 
-/// Whether those who are to vote can be had to agree on it: they are needed for that as soon as the group has begun
-/// to change, and the change could not be taken back.
+/// Checks that the new voters can form a quorum. The membership change needs it from the start, and cannot be undone.
 fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()> {
     let (group, partition) = (replica.group(), replica.partition());
     let now = group.voters();
     if now.voters == *voting && !now.joint {
         return Ok(());
     }
-    if let Some(silent) = voting.difference(&now.voters).find(|id| !group.follows_closely(**id)) {
+    if let Some(lagging) = voting.difference(&now.voters).find(|id| !group.is_caught_up(**id)) {
         return Err(Error::new(Kind::Unavailable, "the move's target replica is not responding")
             .with("partition", partition)
-            .with("replica", silent));
+            .with("replica", lagging));
     }
     if !group.has_majority(voting) {
         return Err(Error::new(
@@ -208,7 +212,7 @@ fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> 
     if !step.lost
         && !state.bound.contains_key(&partition)
         && is_balancing(&state, step.remove.map(|replica| replica.node))
-        && state.destined(partition).iter().any(|replica| !up.contains(&replica.node))
+        && state.target_replicas(partition).iter().any(|replica| !up.contains(&replica.node))
     {
         return Err(Error::new(Kind::Unavailable, "another replica is unreachable")
             .with("partition", partition));
@@ -216,9 +220,9 @@ fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> 
     Ok(())
 }
 
-/// Says so if a leader before this one, or an earlier attempt, had a move bound and its group did not follow: then
-/// it may still be given up. That holds for good once an entry of this term is agreed on: it outlives all that
-/// earlier leaders have written and nobody agreed on, and nobody but this one can write anything in this term.
+/// Releases a move that an earlier leader or attempt bound without changing the membership, so it can be aborted.
+/// This is safe once an entry of this term is committed: it supersedes all uncommitted entries of earlier leaders,
+/// and only this leader can append in this term.
 async fn release(cluster: &ClusterView, replica: &Replica, term: u64) -> Result<()> {
     let (partition, group) = (replica.partition(), replica.group());
     let state = cluster.state();
@@ -232,39 +236,39 @@ async fn release(cluster: &ClusterView, replica: &Replica, term: u64) -> Result<
         return Ok(());
     }
     let index = group.read_index().await?;
-    group.applied(index, DECIDE).await?;
+    group.applied(index, PROPOSE_TIMEOUT).await?;
     if group.leads_in() == Some(term) && group.settled(&placed) {
-        cluster.decide(&Change::Release { partition, bound }, DECIDE).await?;
+        cluster.propose(&Change::Release { partition, bound }, PROPOSE_TIMEOUT).await?;
     }
     Ok(())
 }
 
-/// Waits for something that the leader here is to see, as long as it leads.
-async fn until(replica: &Replica, seen: impl Fn() -> bool) -> Result<()> {
-    while !seen() {
+/// Waits for a condition. Fails if the replica loses leadership.
+async fn wait_until(replica: &Replica, condition: impl Fn() -> bool) -> Result<()> {
+    while !condition() {
         if !replica.group().leads() {
-            return Err(lost(replica));
+            return Err(leadership_lost(replica));
         }
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-fn lost(replica: &Replica) -> Error {
+fn leadership_lost(replica: &Replica) -> Error {
     Error::new(Kind::Unavailable, "leadership was lost").with("partition", replica.partition())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::plan::tests::settled;
+    use crate::node::rebalance::plan::tests::balanced_cluster;
 
     #[test]
-    fn a_move_is_bound_unless_its_group_has_begun_to_follow_it() {
-        let mut state = settled(3, 1);
+    fn a_move_is_bound_unless_the_membership_change_has_begun() {
+        let mut state = balanced_cluster(3, 1);
         let partition = PartitionId(0);
-        let held = state.destined(partition);
-        // Nobody comes: all who are to vote do so before the group has begun, too.
+        let held = state.target_replicas(partition);
+        // A pure removal: all new voters are already voters before the change.
         let step = Move { add: None, remove: held.first().copied(), lost: false };
         state.moves.insert(partition, step);
         let ids = |replicas: &[placement::Replica]| replicas.iter().map(|one| one.id).collect();
@@ -272,16 +276,16 @@ mod tests {
         let fewer = Voters { voters: ids(&held[1..]), ..Voters::default() };
         let joint = Voters { joint: true, ..all.clone() };
         let binds = |state: &State, now: &Voters| {
-            let destined = state.destined(partition);
-            match question(state, partition, Some(step), destined, now) {
+            let target_replicas = state.target_replicas(partition);
+            match bind_or_confirm(state, partition, Some(step), target_replicas, now) {
                 Change::Bind { .. } => true,
-                Change::Confirm { step: Some(asked), .. } if asked == step => false,
+                Change::Confirm { step: Some(change), .. } if change == step => false,
                 other => panic!("{other:?}"),
             }
         };
         assert!(binds(&state, &all));
         state.bound.insert(partition, state.epoch());
-        assert!(binds(&state, &all), "the map here may not say yet that it was released");
+        assert!(binds(&state, &all), "the local metadata may predate a release");
         assert!(!binds(&state, &fewer) && !binds(&state, &joint));
     }
 }

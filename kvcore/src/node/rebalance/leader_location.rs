@@ -1,4 +1,4 @@
-//! Which replicas should not lead, because they are far from a quorum or outside `leader_zone`.
+//! Finds the replicas that should not lead, because they are far from a quorum or outside `leader_zone`.
 //!
 //! A preferred leader may be farther than a replica that is to replace it. This hysteresis needs no state besides the
 //! metadata, so it survives a change of the metadata leader.
@@ -9,32 +9,32 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use crate::metadata::State;
-use crate::node::context::{NEAR, Vitals};
+use crate::node::context::{NEAR, NodeHealth};
 use crate::placement::Assignment;
 use crate::types::{NodeId, PartitionId, level};
 
 /// Partitions, each with a node that should not lead it.
 pub(crate) type Avoided = BTreeSet<(PartitionId, NodeId)>;
 
-/// `vitals` has the reachable nodes.
-pub(super) fn avoided(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> Avoided {
+/// `health` has the reachable nodes.
+pub(super) fn avoided(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Avoided {
     let mut avoided = Avoided::new();
     if state.level < level::AUTO_PLACEMENT {
         return avoided;
     }
-    let zone = leader_zone(vitals.values().map(|it| it.leader_zone.as_str()));
+    let zone = leader_zone(health.values().map(|it| it.leader_zone.as_str()));
     let can_lead =
-        |node: &NodeId| vitals.get(node).is_some_and(|it| !(it.full || it.stalled || it.closing));
+        |node: &NodeId| health.get(node).is_some_and(|it| !(it.full || it.stalled || it.closing));
     let in_zone = |node: &NodeId| {
         zone.is_some() && state.members.get(node).is_some_and(|it| it.zone.as_deref() == zone)
     };
     for (partition, placed) in state.table.iter() {
         let holders = Vec::from_iter(placed.replicas.iter().map(|replica| replica.node));
-        let staying = Vec::from_iter(holders.iter().copied().filter(|node| state.stays(*node)));
+        let staying = Vec::from_iter(holders.iter().copied().filter(|node| state.is_active(*node)));
         let mut allowed = Vec::from_iter(staying.iter().copied().filter(in_zone).filter(can_lead));
         if allowed.is_empty() {
             let report = |node: &NodeId| {
-                vitals.get(node).filter(|_| can_lead(node) || placed.preferred == Some(*node))
+                health.get(node).filter(|_| can_lead(node) || placed.preferred == Some(*node))
             };
             let times = staying.iter().map(|node| (*node, to_quorum(report(node), &holders)));
             allowed = near(&Vec::from_iter(times), placed.preferred);
@@ -57,13 +57,13 @@ pub(super) fn without_moves(
     candidates.find(|node| placed.replica_on(*node).is_some() && !avoids(*node)).or(goal)
 }
 
-/// The zone that most nodes name, of those that name one.
+/// The most common non-empty `leader_zone` setting.
 fn leader_zone<'a>(settings: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     settings.filter(|zone| !zone.is_empty()).sorted().dedup_with_count().max().map(|(_, zone)| zone)
 }
 
 /// The round-trip time from one of the holders to the nearest majority of them, if that is known.
-fn to_quorum(report: Option<&Vitals>, holders: &[NodeId]) -> Option<Duration> {
+fn to_quorum(report: Option<&NodeHealth>, holders: &[NodeId]) -> Option<Duration> {
     let others = report?.round_trips.iter().filter(|it| holders.contains(&NodeId(it.node)));
     let mut times = others
         .map(|it| Duration::from_micros(it.microseconds.into()))
@@ -82,18 +82,14 @@ fn near(times: &[(NodeId, Option<Duration>)], preferred: Option<NodeId>) -> Vec<
         time.zip(successor).is_none_or(|(time, successor)| time <= successor * 3 / 2 + 2 * NEAR)
     };
     let allowed =
-        times.iter().filter(
-            |&&(node, time)| {
-                if preferred == Some(node) { may_keep(time) } else { may_take(time) }
-            },
-        );
-    allowed.map(|(node, _)| *node).collect()
+        |node, time| if preferred == Some(node) { may_keep(time) } else { may_take(time) };
+    times.iter().filter(|(node, time)| allowed(*node, *time)).map(|(node, _)| *node).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::plan::Proposal;
+    use crate::node::rebalance::plan::RebalancePlan;
     use crate::node::rebalance::split_policy::tests::auto_cluster;
     use crate::rpc::message::RoundTrip;
 
@@ -106,25 +102,29 @@ mod tests {
     }
 
     /// Nodes 2 and 3 are `near_ms` apart, and `far_ms` from node 1.
-    fn reports(near_ms: u32, far_ms: u32, zone: &str) -> BTreeMap<NodeId, Vitals> {
+    fn reports(near_ms: u32, far_ms: u32, zone: &str) -> BTreeMap<NodeId, NodeHealth> {
         let report = |from: u64| {
             let to = |node| RoundTrip {
                 node,
                 microseconds: 1000 * if from.min(node) == 1 { far_ms } else { near_ms },
             };
             let round_trips = (1..=3).filter(|node| *node != from).map(to).collect();
-            (NodeId(from), Vitals { round_trips, leader_zone: zone.into(), ..Vitals::default() })
+            (
+                NodeId(from),
+                NodeHealth { round_trips, leader_zone: zone.into(), ..NodeHealth::default() },
+            )
         };
         (1..=3).map(report).collect()
     }
 
     /// Applies the goal, checks that it is stable, and counts each node's leaders.
-    fn settle(state: &mut State, vitals: &BTreeMap<NodeId, Vitals>) -> [usize; 3] {
-        let Proposal { partitions, goal, .. } = Proposal::avoiding(state, &avoided(state, vitals));
+    fn settle(state: &mut State, health: &BTreeMap<NodeId, NodeHealth>) -> [usize; 3] {
+        let RebalancePlan { partitions, goal, .. } =
+            RebalancePlan::avoiding(state, &avoided(state, health));
         for (id, goal) in partitions.iter().zip(&goal.partitions) {
             state.table.assignment_mut(*id).unwrap().preferred = goal.preferred;
         }
-        assert_eq!(Proposal::avoiding(state, &avoided(state, vitals)).goal, goal);
+        assert_eq!(RebalancePlan::avoiding(state, &avoided(state, health)).goal, goal);
         [1, 2, 3].map(|node| {
             goal.partitions.iter().filter(|it| it.preferred == Some(NodeId(node))).count()
         })
@@ -157,18 +157,18 @@ mod tests {
         let mut state = cluster();
         settle(&mut state, &reports(1, 20, ""));
         for down in [&[1][..], &[2], &[2, 3]] {
-            let mut vitals = reports(1, 20, "");
-            vitals.retain(|node, _| !down.contains(&node.0));
-            assert_eq!(settle(&mut state, &vitals), [0, 4, 4]);
+            let mut health = reports(1, 20, "");
+            health.retain(|node, _| !down.contains(&node.0));
+            assert_eq!(settle(&mut state, &health), [0, 4, 4]);
         }
     }
 
     #[test]
     fn the_leader_zone_overrides_distance_while_it_can_lead() {
-        let (mut state, mut vitals) = (cluster(), reports(1, 20, "1"));
+        let (mut state, mut health) = (cluster(), reports(1, 20, "1"));
         assert_eq!(settle(&mut state, &reports(1, 20, "unknown")), [0, 4, 4]);
-        assert_eq!(settle(&mut state, &vitals), [8, 0, 0]);
-        vitals.get_mut(&NodeId(1)).unwrap().stalled = true;
-        assert_eq!(settle(&mut state, &vitals), [0, 4, 4]);
+        assert_eq!(settle(&mut state, &health), [8, 0, 0]);
+        health.get_mut(&NodeId(1)).unwrap().stalled = true;
+        assert_eq!(settle(&mut state, &health), [0, 4, 4]);
     }
 }

@@ -8,15 +8,14 @@ use itertools::Itertools;
 use super::leadership::has_slow_log;
 use crate::metadata::{Member, State};
 use crate::node::context::ClusterView;
-use crate::types::{Bug, NodeId, ReplicaId, Result, planted};
+use crate::types::{Bug, NodeId, ReplicaId, Result, injected};
 
-/// How many are to vote of so many that live and so many that are dead and vote still. All of up to three, five
-/// from five on. The dead are not counted, and keep no place from the living; but beside two a third keeps its vote:
-/// two alone can do no more without it, and would be stopped by the next death although it is back.
-fn count(living: usize, dead: usize) -> usize {
-    match living {
-        2 => living + dead.min(1),
-        0 | 1 | 3 => living,
+/// The number of voters, given the live members and the dead voters. Dead voters never displace live members. With two
+/// live members one dead voter is kept: dropping it gains nothing, and after its return the group tolerates a failure.
+fn count(live: usize, dead: usize) -> usize {
+    match live {
+        2 => live + dead.min(1),
+        0 | 1 | 3 => live,
         4 => 3,
         _ => 5,
     }
@@ -46,7 +45,7 @@ fn across_zones((mut candidates, count): (Vec<&Member>, usize)) -> BTreeSet<Repl
 
 /// How many of the voters are in a member's zone. Members without a zone share none.
 fn in_zone(voters: &[&Member], member: &Member) -> usize {
-    let zoned = member.zone.is_some() && !planted(Bug::IgnoredZones);
+    let zoned = member.zone.is_some() && !injected(Bug::IgnoredZones);
     voters.iter().filter(|voter| zoned && voter.zone == member.zone).count()
 }
 
@@ -118,8 +117,8 @@ fn candidates<'a>(
     (members, count)
 }
 
-/// Takes one step towards a metadata group of the right members, where that is led.
-pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) -> Result<()> {
+/// On the metadata leader, takes one step towards the target membership.
+pub(crate) async fn reconcile(cluster: &ClusterView, probation: &BTreeSet<NodeId>) -> Result<()> {
     let state = cluster.state();
     let group = cluster.metadata.group();
     let Some(term) = group.leads_in() else { return Ok(()) };
@@ -134,25 +133,28 @@ pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) ->
     let premature =
         !now.joint && voters.len() < now.voters.len().min(state.replication_factor()).min(3);
     let stalled = cluster.stalled_peers();
-    let able = |id: &ReplicaId| {
-        group.follows_closely(*id)
+    let is_ready = |id: &ReplicaId| {
+        group.is_caught_up(*id)
             && !state.members.values().any(|it| it.metadata == *id && stalled.contains(&it.node))
     };
-    let arrived = voters.difference(&now.voters).all(able);
-    // As soon as it is asked for, the change needs a majority of those who are to vote: without one nothing would be
-    // decided any more, not even that others are to vote instead.
-    if (now.joint || voters != now.voters) && !premature && arrived && group.has_majority(&voters) {
+    let caught_up = voters.difference(&now.voters).all(is_ready);
+    // The change needs a quorum of the new voters at once. Without it nothing could commit, not even a rollback.
+    if (now.joint || voters != now.voters) && !premature && caught_up && group.has_majority(&voters)
+    {
         if !voters.contains(&group.tag().replica) {
-            // Another one does the rest: a leader that changed its own part away could not finish.
+            // Transfer leadership first: a leader that demoted itself could not finish the change.
             let failed_recently = |id: &ReplicaId| {
                 let member = state.members.values().find(|it| it.metadata == *id);
                 member.is_some_and(|it| !cluster.leader_backoff.lock().allows(it.node))
             };
-            let target =
-                voters.intersection(&now.voters).copied().filter(able).min_by_key(failed_recently);
+            let target = voters
+                .intersection(&now.voters)
+                .copied()
+                .filter(is_ready)
+                .min_by_key(failed_recently);
             if let Some(target) = target {
                 let staying =
-                    |id| state.members.values().find(|it| it.metadata == id && it.stays());
+                    |id| state.members.values().find(|it| it.metadata == id && it.is_active());
                 let optional = !now.joint && now.voters.iter().all(|id| staying(*id).is_some());
                 if optional
                     && let Some(next) = staying(target)
@@ -160,17 +162,17 @@ pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) ->
                 {
                     return Ok(());
                 }
-                return group.hand_over(target).await;
+                return group.transfer_leadership(target).await;
             }
             voters.insert(group.tag().replica);
         }
-        // Who votes no longer goes on listening, for as long as it is a member.
+        // Demoted voters remain learners while they are members.
         return group.change_voters(&voters, true, term).await;
     }
     let members: BTreeSet<ReplicaId> = state.members.values().map(|m| m.metadata).collect();
-    let strangers: BTreeSet<ReplicaId> = now.learners.difference(&members).copied().collect();
-    if !strangers.is_empty() {
-        return group.remove_learners(&strangers).await;
+    let stale_learners: BTreeSet<ReplicaId> = now.learners.difference(&members).copied().collect();
+    if !stale_learners.is_empty() {
+        return group.remove_learners(&stale_learners).await;
     }
     Ok(())
 }

@@ -8,35 +8,34 @@ use itertools::Itertools;
 
 use super::leader_location::Avoided;
 use crate::metadata::State;
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::placement::{Replica, Step, Target, plan, target_avoiding};
-use crate::types::{Bug, Error, NodeId, PartitionId, Result, planted};
+use crate::types::{Bug, Error, NodeId, PartitionId, Result, injected};
 
-/// A target, and the way to it.
-pub(crate) struct Proposal {
+/// A target placement and the steps to reach it.
+pub(crate) struct RebalancePlan {
     /// The leaves, in the order of the other fields.
     pub(crate) partitions: Vec<PartitionId>,
     /// The nodes that hold each partition, with the moves that have begun counted as done.
     pub(crate) current: Vec<Vec<NodeId>>,
-    /// Where they should be.
     pub(crate) goal: Target,
-    /// What is to be done, the most urgent first.
+    /// The most urgent first.
     pub(crate) steps: Vec<Step>,
 }
 
-impl Proposal {
-    /// What should be with the members there are.
-    pub(crate) fn of(state: &State) -> Proposal {
-        Proposal::avoiding(state, &Avoided::new())
+impl RebalancePlan {
+    /// Plans for the current members.
+    pub(crate) fn of(state: &State) -> RebalancePlan {
+        RebalancePlan::avoiding(state, &Avoided::new())
     }
 
-    /// The same with limits on who leads. No group shrinks below the replication factor: a dead node's replica is
+    /// Plans with leader constraints. No group shrinks below the replication factor: a dead node's replica is
     /// replaced, or kept.
-    pub(crate) fn avoiding(state: &State, avoided: &Avoided) -> Proposal {
+    pub(crate) fn avoiding(state: &State, avoided: &Avoided) -> RebalancePlan {
         let (members, copies) = (state.weighted(), state.replication_factor());
         let partitions = Vec::from_iter(state.table.iter().map(|(partition, _)| partition));
         let nodes = |partition: PartitionId| {
-            state.destined(partition).iter().map(|replica| replica.node).collect()
+            state.target_replicas(partition).iter().map(|replica| replica.node).collect()
         };
         let current: Vec<Vec<NodeId>> = partitions.iter().copied().map(nodes).collect();
         let preferred: Vec<Option<NodeId>> =
@@ -65,7 +64,7 @@ impl Proposal {
             }
             true
         });
-        Proposal { partitions, current, goal, steps }
+        RebalancePlan { partitions, current, goal, steps }
     }
 
     /// The nodes that would hold each partition once all steps are done.
@@ -81,13 +80,13 @@ impl Proposal {
         after
     }
 
-    /// How many replicas each node would hold then.
-    pub(crate) fn then(&self) -> BTreeMap<NodeId, usize> {
+    /// The replica count of each node after all steps.
+    pub(crate) fn planned_counts(&self) -> BTreeMap<NodeId, usize> {
         count(&self.after())
     }
 
-    /// How many replicas each node holds.
-    pub(crate) fn now(&self) -> BTreeMap<NodeId, usize> {
+    /// The current replica count of each node.
+    pub(crate) fn current_counts(&self) -> BTreeMap<NodeId, usize> {
         count(&self.current)
     }
 }
@@ -100,31 +99,34 @@ fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
     counts
 }
 
-/// [`Proposal::of`] on a thread of its own: with many nodes and partitions it takes a while.
-pub(crate) async fn propose(state: Arc<State>) -> Result<Proposal> {
-    let proposed = tokio::task::spawn_blocking(move || Proposal::of(&state)).await;
-    proposed.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
+/// Runs [`RebalancePlan::of`] on a blocking thread, since it is slow with many nodes and partitions.
+pub(crate) async fn compute_plan(state: Arc<State>) -> Result<RebalancePlan> {
+    let planned = tokio::task::spawn_blocking(move || RebalancePlan::of(&state)).await;
+    planned.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
 }
 
-/// Whether a majority of a partition's replicas can be reached: without one its group decides nothing, and
-/// no move of it can arrive.
-pub(crate) fn decides(state: &State, partition: PartitionId, reachable: &BTreeSet<NodeId>) -> bool {
-    let electorates = state.electorates(partition);
-    electorates
+/// Whether a majority of a partition's replicas is reachable. Without one, no move can finish.
+pub(crate) fn quorum_reachable(
+    state: &State,
+    partition: PartitionId,
+    reachable: &BTreeSet<NodeId>,
+) -> bool {
+    let voter_sets = state.voter_sets(partition);
+    voter_sets
         .iter()
         .all(|replicas| running(state, partition, replicas, reachable) * 2 > replicas.len())
 }
 
-/// Whether a majority of the nodes that a partition is to be on can be reached. If not, its group must not begin to
-/// follow: it would be stuck between two memberships.
-pub(crate) fn arrives(
+/// Whether a majority of a partition's target nodes is reachable. If not, a membership change would be stuck in
+/// joint consensus.
+pub(crate) fn target_quorum_reachable(
     state: &State,
     partition: PartitionId,
     step: Option<&Step>,
     reachable: &BTreeSet<NodeId>,
 ) -> bool {
     let mut nodes: Vec<NodeId> =
-        state.destined(partition).iter().map(|replica| replica.node).collect();
+        state.target_replicas(partition).iter().map(|replica| replica.node).collect();
     if let Some(step) = step {
         nodes.retain(|node| Some(*node) != step.remove);
         nodes.extend(step.add);
@@ -134,7 +136,7 @@ pub(crate) fn arrives(
 
 /// Whether a move that takes a replica from this node is optional, because the node stays.
 pub(crate) fn is_balancing(state: &State, from: Option<NodeId>) -> bool {
-    from.is_some_and(|node| state.stays(node)) && !planted(Bug::BalanceBeforeRepair)
+    from.is_some_and(|node| state.is_active(node)) && !injected(Bug::BalanceBeforeRepair)
 }
 
 /// Whether a step only balances, and would put the partition's quorum at risk: a replica is unreachable, or members on
@@ -145,30 +147,32 @@ pub(crate) fn endangers_quorum(
     up: &BTreeSet<NodeId>,
     probation: &BTreeSet<NodeId>,
 ) -> bool {
-    let held = state.destined(step.partition);
+    let held = state.target_replicas(step.partition);
     let new = held.iter().filter(|replica| probation.contains(&replica.node)).count();
     let too_new =
         step.add.is_some_and(|node| probation.contains(&node)) && (new + 1) * 2 >= held.len();
     let drops_unreachable =
         step.add.is_none() && step.remove.is_some_and(|node| !up.contains(&node));
     let impaired = !drops_unreachable && held.iter().any(|replica| !up.contains(&replica.node));
-    (too_new && step.remove.is_some_and(|node| state.stays(node)))
+    (too_new && step.remove.is_some_and(|node| state.is_active(node)))
         || (impaired && is_balancing(state, step.remove))
 }
 
-/// The members that have started recently. The cluster's first, as many as a partition has replicas, are exempt.
-pub(crate) fn on_probation(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> BTreeSet<NodeId> {
-    if planted(Bug::NoProbation) {
+/// The members that have started recently. The cluster's first `replication_factor` members are exempt.
+pub(crate) fn on_probation(
+    state: &State,
+    health: &BTreeMap<NodeId, NodeHealth>,
+) -> BTreeSet<NodeId> {
+    if injected(Bug::NoProbation) {
         return BTreeSet::new();
     }
     let first = state.replication_factor().saturating_sub(state.removed.len());
     let later = state.members.values().sorted_by_key(|member| member.metadata).skip(first);
-    let younger = later.map(|it| it.node).filter(|it| state.stays(*it) && !state.is_spare(*it));
-    younger.filter(|node| vitals.get(node).is_none_or(|it| it.is_new(state))).collect()
+    let younger = later.map(|it| it.node).filter(|it| state.is_active(*it) && !state.is_spare(*it));
+    younger.filter(|node| health.get(node).is_none_or(|it| it.is_new(state))).collect()
 }
 
-/// How many of these replicas of a partition can be reached. One that is damaged, and is being replaced, is
-/// there no longer.
+/// Counts the reachable replicas, excluding corrupt ones that are being replaced.
 pub(crate) fn running(
     state: &State,
     partition: PartitionId,
@@ -182,25 +186,25 @@ pub(crate) fn running(
     replicas.iter().filter(runs).count()
 }
 
-/// The members to mark dead, and whether any were spared because too many are silent at once. `silent` includes those
+/// The members to mark dead, and whether any were skipped because too many are down. `unreachable` includes those
 /// still within their timeout. Only members with replicas count, and each of the `replacements` makes up for one.
-pub(crate) fn deaths(
+pub(crate) fn members_to_mark_dead(
     state: &State,
-    silent: &BTreeSet<NodeId>,
+    unreachable: &BTreeSet<NodeId>,
     overdue: &BTreeSet<NodeId>,
     replacements: usize,
 ) -> (Vec<NodeId>, bool) {
     let alive = || state.members.values().filter(|member| !member.dead).map(|member| member.node);
-    let dying = Vec::from_iter(alive().filter(|node| overdue.contains(node)));
-    if dying.is_empty() {
-        return (dying, false);
+    let to_mark = Vec::from_iter(alive().filter(|node| overdue.contains(node)));
+    if to_mark.is_empty() {
+        return (to_mark, false);
     }
     let holders = BTreeSet::from_iter(alive().filter(|node| state.holds(*node)));
-    let lost = silent.intersection(&holders).count().saturating_sub(replacements);
-    let believed = state.tuning.believes(lost, holders.len());
-    let (dying, spared): (Vec<_>, Vec<_>) =
-        dying.into_iter().partition(|node| believed || !holders.contains(node));
-    (dying, !spared.is_empty())
+    let lost = unreachable.intersection(&holders).count().saturating_sub(replacements);
+    let within_limit = state.tuning.may_mark_dead(lost, holders.len());
+    let (to_mark, skipped): (Vec<_>, Vec<_>) =
+        to_mark.into_iter().partition(|node| within_limit || !holders.contains(node));
+    (to_mark, !skipped.is_empty())
 }
 
 #[cfg(test)]

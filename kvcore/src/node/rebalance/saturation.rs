@@ -8,23 +8,23 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::leader_location::Avoided;
-use super::skew::LEAST_RATE;
+use super::skew::MIN_RATE;
 use super::split_policy::has_most_of_parent;
 use crate::metadata::State;
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
 use crate::types::{NodeId, PartitionId, limits};
 
-/// A node is saturated if its worker threads are busy for this many percent of the time.
+/// The worker utilization, in percent, at which a node is saturated.
 const SATURATED: u32 = 85;
-/// So is a partition that applies entries, which it does on one thread, for this many. Replication takes much of the rest.
+/// The same for a partition's single apply thread. Replication takes much of the rest.
 const APPLY_SATURATED: u32 = 50;
-/// A node can take more work up to this many.
+/// The utilization up to which a node can take more work.
 const UNSATURATED: u32 = 60;
 /// How long saturation must last.
 const SUSTAINED: Duration = Duration::from_secs(30);
 
-/// Since when partitions have been saturated.
+/// When each partition became saturated.
 #[derive(Default)]
 pub(super) struct Saturation(BTreeMap<PartitionId, Instant>);
 
@@ -34,7 +34,7 @@ impl Saturation {
         &mut self,
         state: &State,
         sizes: &BTreeMap<PartitionId, Size>,
-        vitals: &BTreeMap<NodeId, Vitals>,
+        health: &BTreeMap<NodeId, NodeHealth>,
         avoided: &Avoided,
     ) -> Vec<PartitionId> {
         let layout = &state.table.layout;
@@ -45,7 +45,7 @@ impl Saturation {
             .leaves()
             .filter(|id| enabled && layout.divisor(*id) < limits::DEFAULT_PARTITIONS);
         let saturated = wide.filter(|id| {
-            !state.scale.requested.contains(id) && would_gain(state, *id, sizes, vitals, avoided)
+            !state.scale.requested.contains(id) && would_gain(state, *id, sizes, health, avoided)
         });
         self.0 = saturated
             .map(|id| (id, self.0.get(&id).copied().unwrap_or_else(Instant::now)))
@@ -58,24 +58,24 @@ fn would_gain(
     state: &State,
     partition: PartitionId,
     sizes: &BTreeMap<PartitionId, Size>,
-    vitals: &BTreeMap<NodeId, Vitals>,
+    health: &BTreeMap<NodeId, NodeHealth>,
     avoided: &Avoided,
 ) -> bool {
     let Some(size) = sizes.get(&partition) else { return false };
     let all: u64 = sizes.values().filter(|it| it.leader == size.leader).map(|it| it.requests).sum();
-    let cpu = |node| vitals.get(&node).map(|it| it.cpu);
+    let cpu = |node| health.get(&node).map(|it| it.cpu);
     let has_capacity =
         |node| cpu(node).is_some_and(|it| it.idle_core && it.busy_percent <= UNSATURATED);
     let on_another_node = cpu(size.leader).is_some_and(|it| it.busy_percent >= SATURATED)
         && 3 * size.requests > all
-        && (state.destined(partition).iter())
+        && (state.target_replicas(partition).iter())
             .any(|it| has_capacity(it.node) && !avoided.contains(&(partition, it.node)));
     // The mean of the workers is below the time of one task only if there are several.
     let on_another_core = size.apply_percent >= APPLY_SATURATED
         && has_capacity(size.leader)
         && cpu(size.leader).is_some_and(|it| it.busy_percent < size.apply_percent);
     (on_another_node || on_another_core)
-        && size.requests >= LEAST_RATE
+        && size.requests >= MIN_RATE
         && !has_most_of_parent(&state.table.layout, sizes, partition, |it| it.requests)
 }
 
@@ -96,15 +96,15 @@ mod tests {
         let size =
             |&requests| Size { requests, apply_percent, leader: NodeId(1), ..Size::default() };
         let sizes = state.table.layout.leaves().zip(rates.iter().map(size)).collect();
-        let reports = busy.map(|busy_percent| Vitals {
+        let reports = busy.map(|busy_percent| NodeHealth {
             cpu: CpuLoad { busy_percent, idle_core },
-            ..Vitals::default()
+            ..NodeHealth::default()
         });
-        let (vitals, mut saturation) =
+        let (health, mut saturation) =
             ((1..).map(NodeId).zip(reports).collect(), Saturation::default());
-        assert_eq!(saturation.update(state, &sizes, &vitals, &Avoided::new()), []);
+        assert_eq!(saturation.update(state, &sizes, &health, &Avoided::new()), []);
         tokio::time::advance(SUSTAINED).await;
-        saturation.update(state, &sizes, &vitals, &Avoided::new()).len()
+        saturation.update(state, &sizes, &health, &Avoided::new()).len()
     }
 
     #[tokio::test(start_paused = true)]
@@ -117,11 +117,8 @@ mod tests {
             (80, [25, 15, 15], true, 1, "apply takes one of many cores"),
             (52, [58, 55, 55], true, 0, "there is one worker"),
         ] {
-            assert_eq!(
-                splits(&auto_cluster(3), &[9000], apply, busy, idle_core).await,
-                expected,
-                "{case}"
-            );
+            let count = splits(&auto_cluster(3), &[9000], apply, busy, idle_core).await;
+            assert_eq!(count, expected, "{case}");
         }
     }
 

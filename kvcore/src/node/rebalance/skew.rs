@@ -6,20 +6,20 @@ use std::collections::BTreeMap;
 
 use super::leader_location::Avoided;
 use crate::metadata::{Change, State};
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
-use crate::placement::{Shift, relief, target_avoiding};
+use crate::placement::{Shift, rebalance_candidates, target_avoiding};
 use crate::types::{NodeId, PartitionId};
 
 /// A node's excess is ignored below these.
-const LEAST_BYTES: u64 = 64 * 1024 * 1024;
-pub(crate) const LEAST_RATE: u64 = 200;
+const MIN_BYTES: u64 = 64 * 1024 * 1024;
+pub(crate) const MIN_RATE: u64 = 200;
 
 /// The changes that would even out the bytes and the request rates. Each is empty if they are even enough.
 pub(crate) fn exchanges(
     state: &State,
     sizes: &BTreeMap<PartitionId, Size>,
-    vitals: &BTreeMap<NodeId, Vitals>,
+    health: &BTreeMap<NodeId, NodeHealth>,
     avoided: &Avoided,
 ) -> [Vec<Change>; 2] {
     let (members, mut ids) = (state.weighted(), Vec::new());
@@ -39,27 +39,35 @@ pub(crate) fn exchanges(
     };
     let holds = |at: usize, node: NodeId| held.get(at).is_some_and(|nodes| nodes.contains(&node));
     let fits = |at: usize, node: NodeId| {
-        let room =
-            vitals.get(&node).filter(|it| !it.full).map(|it| it.room.unwrap_or(it.memory_room));
-        !holds(at, node) && room > bytes.get(at).map(|bytes| 2 * bytes)
+        let free_bytes = health
+            .get(&node)
+            .filter(|it| !it.full)
+            .map(|it| it.free_bytes.unwrap_or(it.free_memory));
+        !holds(at, node) && free_bytes > bytes.get(at).map(|bytes| 2 * bytes)
     };
-    let moves = relief(&bytes, &held, &members, &fits, LEAST_BYTES).into_iter().find(|shifts| {
-        let mut after = held.clone();
-        for Shift { partition, from, to } in shifts {
-            let nodes = after.get_mut(*partition).into_iter().flatten();
-            nodes.filter(|node| *node == from).for_each(|node| *node = *to);
-        }
-        let same = |goal: &[NodeId], nodes: &[NodeId]| {
-            goal.len() == nodes.len() && goal.iter().all(|node| nodes.contains(node))
-        };
-        goals(&after, &preferred).iter().zip(&after).all(|(goal, nodes)| same(&goal.nodes, nodes))
-    });
+    let moves = rebalance_candidates(&bytes, &held, &members, &fits, MIN_BYTES).into_iter().find(
+        |shifts| {
+            let mut after = held.clone();
+            for Shift { partition, from, to } in shifts {
+                let nodes = after.get_mut(*partition).into_iter().flatten();
+                nodes.filter(|node| *node == from).for_each(|node| *node = *to);
+            }
+            let same = |goal: &[NodeId], nodes: &[NodeId]| {
+                goal.len() == nodes.len() && goal.iter().all(|node| nodes.contains(node))
+            };
+            goals(&after, &preferred)
+                .iter()
+                .zip(&after)
+                .all(|(goal, nodes)| same(&goal.nodes, nodes))
+        },
+    );
     let leaders: Vec<_> = preferred.iter().map(|node| Vec::from_iter(*node)).collect();
     let follows = |at: usize, node| {
         holds(at, node) && !avoids(at, node) && preferred.get(at) != Some(&Some(node))
     };
-    let transfers =
-        relief(&rates, &leaders, &members, &follows, LEAST_RATE).into_iter().find(|shifts| {
+    let transfers = rebalance_candidates(&rates, &leaders, &members, &follows, MIN_RATE)
+        .into_iter()
+        .find(|shifts| {
             let mut after = preferred.clone();
             for shift in shifts {
                 after.get_mut(shift.partition).into_iter().for_each(|node| *node = Some(shift.to));

@@ -1,4 +1,4 @@
-//! Which ephemeral members store data, and which are spares. Pure functions of the metadata and the nodes' reports.
+//! Assigns ephemeral members the storing or spare role. Pure functions of the metadata and the nodes' reports.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,29 +6,29 @@ use std::collections::BTreeMap;
 use itertools::Itertools;
 
 use crate::metadata::{Change, Member, Role, State};
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::types::NodeId;
 
-/// The next change of a role, if one is due. `vitals` has the reachable nodes.
-pub(super) fn next_change(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> Option<Change> {
+/// The next change of a role, if one is due. `health` has the reachable nodes.
+pub(super) fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<Change> {
     if state.ephemeral.roles.is_empty() {
         return None;
     }
-    if !state.members.values().any(Member::stays) {
+    if !state.members.values().any(Member::is_active) {
         // The member that was to keep the data has died, so one of those that drain must.
-        let draining = vitals.keys().filter(|node| state.is_draining(**node));
+        let draining = health.keys().filter(|node| state.is_draining(**node));
         let node = *draining.max_by_key(|node| state.table.replicas_on(**node))?;
         return Some(Change::CancelLeave { node });
     }
     let storing = Vec::from_iter(state.storing());
     let factor = usize::from(state.scaling().replication_factor);
-    let best = best_spare(state, &storing, vitals);
+    let best = best_spare(state, &storing, health);
     let promote = |spare: &Member| Change::Assign { node: spare.node, role: Role::Storing };
     if storing.len() < factor {
         return best.map(|(spare, _)| promote(spare));
     }
     // The other changes are optional, and wait for repairs.
-    let reports: Vec<_> = storing.iter().map(|it| vitals.get(&it.node)).collect::<Option<_>>()?;
+    let reports: Vec<_> = storing.iter().map(|it| health.get(&it.node)).collect::<Option<_>>()?;
     if state.is_evacuating() || state.tuning.paused || !state.scale.splits.is_empty() {
         return None;
     }
@@ -58,8 +58,8 @@ pub(super) fn next_change(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> O
 }
 
 /// The bytes that a node should hold at most: half of its space, and well within what it can drain.
-fn capacity(report: &Vitals) -> u64 {
-    let space = report.room.unwrap_or(report.memory_room).saturating_add(report.bytes);
+fn capacity(report: &NodeHealth) -> u64 {
+    let space = report.free_bytes.unwrap_or(report.free_memory).saturating_add(report.bytes);
     (space / 2).min(report.drain_bytes.map_or(u64::MAX, |bytes| bytes / 4 * 3))
 }
 
@@ -73,10 +73,10 @@ fn zones<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
 fn best_spare<'a>(
     state: &'a State,
     storing: &[&Member],
-    vitals: &'a BTreeMap<NodeId, Vitals>,
-) -> Option<(&'a Member, &'a Vitals)> {
-    let spares = state.members.values().filter(|it| it.stays() && state.is_spare(it.node));
-    let reported = spares.filter_map(|spare| Some((spare, vitals.get(&spare.node)?)));
+    health: &'a BTreeMap<NodeId, NodeHealth>,
+) -> Option<(&'a Member, &'a NodeHealth)> {
+    let spares = state.members.values().filter(|it| it.is_active() && state.is_spare(it.node));
+    let reported = spares.filter_map(|spare| Some((spare, health.get(&spare.node)?)));
     reported.filter(|(_, it)| !it.full && !it.stalled).min_by_key(|(spare, report)| {
         let new = report.is_new(state);
         let zones = zones(storing.iter().copied().chain([*spare]));
@@ -86,9 +86,9 @@ fn best_spare<'a>(
 
 /// For previews: promotes the spares that the replication factor needs.
 pub(crate) fn assume_promoted(state: &mut State) {
-    let vitals = state.members.keys().map(|node| (*node, Vitals::default())).collect();
+    let health = state.members.keys().map(|node| (*node, NodeHealth::default())).collect();
     while state.storing().count() < state.scaling().replication_factor.into()
-        && let Some(Change::Assign { node, role }) = next_change(state, &vitals)
+        && let Some(Change::Assign { node, role }) = next_change(state, &health)
     {
         state.ephemeral.roles.insert(node, role);
     }

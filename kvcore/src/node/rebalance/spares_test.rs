@@ -1,24 +1,24 @@
 use std::time::Duration;
 
 use super::*;
-use crate::node::rebalance::plan::tests::{member, settled};
+use crate::node::rebalance::plan::tests::{balanced_cluster, member};
 
 /// Members 1 to 3 hold 100 bytes each, and 4 to 6 are spares. All have run for an hour.
-fn cluster() -> (State, BTreeMap<NodeId, Vitals>) {
-    let (mut state, mut vitals) = (settled(3, 8), BTreeMap::new());
-    state.members = settled(6, 8).members;
+fn cluster() -> (State, BTreeMap<NodeId, NodeHealth>) {
+    let (mut state, mut health) = (balanced_cluster(3, 8), BTreeMap::new());
+    state.members = balanced_cluster(6, 8).members;
     for node in (1..=6).map(NodeId) {
         let (role, bytes) = if node.0 <= 3 { (Role::Storing, 100) } else { (Role::Spare, 0) };
         state.ephemeral.roles.insert(node, role);
-        let (uptime, room) = (Some(Duration::from_secs(3600)), Some(1000));
-        vitals.insert(node, Vitals { uptime, room, bytes, ..Vitals::default() });
+        let (uptime, free_bytes) = (Some(Duration::from_secs(3600)), Some(1000));
+        health.insert(node, NodeHealth { uptime, free_bytes, bytes, ..NodeHealth::default() });
     }
-    (state, vitals)
+    (state, health)
 }
 
-fn storing(state: &mut State, vitals: &BTreeMap<NodeId, Vitals>) -> Vec<u64> {
+fn storing(state: &mut State, health: &BTreeMap<NodeId, NodeHealth>) -> Vec<u64> {
     for _ in 0..10 {
-        let Some(Change::Assign { node, role }) = next_change(state, vitals) else {
+        let Some(Change::Assign { node, role }) = next_change(state, health) else {
             return state.storing().map(|member| member.node.0).collect();
         };
         state.ephemeral.roles.insert(node, role);
@@ -28,37 +28,37 @@ fn storing(state: &mut State, vitals: &BTreeMap<NodeId, Vitals>) -> Vec<u64> {
 
 #[test]
 fn the_newest_spare_that_has_run_for_a_while_replaces_a_member() {
-    let (mut state, mut vitals) = cluster();
-    assert_eq!(storing(&mut state, &vitals), [1, 2, 3]);
-    vitals.get_mut(&NodeId(6)).unwrap().uptime = Some(Duration::from_secs(1));
+    let (mut state, mut health) = cluster();
+    assert_eq!(storing(&mut state, &health), [1, 2, 3]);
+    health.get_mut(&NodeId(6)).unwrap().uptime = Some(Duration::from_secs(1));
     member(&mut state, 1).dead = true;
-    assert_eq!(storing(&mut state, &vitals), [2, 3, 5]);
+    assert_eq!(storing(&mut state, &health), [2, 3, 5]);
     member(&mut state, 1).dead = false;
-    assert_eq!(storing(&mut state, &vitals), [1, 2, 3], "it returned before anything moved");
+    assert_eq!(storing(&mut state, &health), [1, 2, 3], "it returned before anything moved");
 }
 
 #[test]
 fn a_spare_in_an_unused_zone_takes_the_place_of_a_member_that_shares_one() {
-    let (mut state, vitals) = cluster();
+    let (mut state, health) = cluster();
     for (node, zone) in (1..).zip(["a", "b", "b", "c", "a", "a"]) {
         member(&mut state, node).zone = Some(zone.into());
     }
-    assert_eq!(storing(&mut state, &vitals), [1, 3, 4]);
+    assert_eq!(storing(&mut state, &health), [1, 3, 4]);
 }
 
 #[test]
-fn more_members_store_what_three_could_not_drain_in_time() {
-    let (mut state, mut vitals) = cluster();
+fn spares_are_promoted_when_data_exceeds_the_drain_limit() {
+    let (mut state, mut health) = cluster();
     for (limit, members) in [(100, 4), (140, 4), (200, 3)] {
-        vitals.values_mut().for_each(|it| it.drain_bytes = Some(limit));
-        assert_eq!(storing(&mut state, &vitals).len(), members, "{limit}");
+        health.values_mut().for_each(|it| it.drain_bytes = Some(limit));
+        assert_eq!(storing(&mut state, &health).len(), members, "{limit}");
     }
 }
 
 #[test]
 fn a_draining_member_stays_if_no_other_does() {
-    let (mut state, vitals) = cluster();
+    let (mut state, health) = cluster();
     (1..=5).for_each(|node| member(&mut state, node).leaving = true);
     member(&mut state, 6).dead = true;
-    assert_eq!(next_change(&state, &vitals), Some(Change::CancelLeave { node: NodeId(3) }));
+    assert_eq!(next_change(&state, &health), Some(Change::CancelLeave { node: NodeId(3) }));
 }

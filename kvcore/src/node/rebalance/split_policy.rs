@@ -1,27 +1,27 @@
-//! Which partitions should split, and what a split has to wait for. Pure functions of the metadata and the nodes' reports.
+//! Decides which partitions split, and when. Pure functions of the metadata and the nodes' reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::metadata::State;
-use crate::node::context::Vitals;
+use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
 use crate::types::{Layout, NodeId, PartitionId, level, limits};
 
 /// Automatic splits give each node at least this many partitions to lead.
 const PER_NODE: usize = 2;
-/// A split was in vain if one half is this many times as large as the other.
+/// A split was ineffective if one half is this many times as large as the other.
 const UNEVEN: u64 = 4;
 /// How long a node must have run to count in an `auto` cluster, unless the dead node timeout is shorter.
 const AUTO_UPTIME: Duration = Duration::from_secs(300);
 const MIB: u64 = 1024 * 1024;
 
-/// What a split has to wait for.
+/// The reason that a split is blocked.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Obstacle {
+pub(crate) struct Blocker {
     /// A sentence for the operator.
     pub(crate) text: String,
-    /// Whether it is the lack of space, which does not pass by itself.
+    /// Whether the cause is a lack of space, which does not resolve itself.
     pub(crate) space: bool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn wanted(
     by_id.into_iter().take(left).collect()
 }
 
-/// Whether a partition must split to spread over so many nodes. An `auto` cluster does not while each holds all data.
+/// Whether a partition must split to spread over this many nodes. An `auto` cluster does not while each holds all data.
 fn is_too_wide(state: &State, partition: PartitionId, nodes: usize) -> bool {
     let layout = &state.table.layout;
     usize::from(layout.divisor(partition)) < PER_NODE * nodes
@@ -78,21 +78,23 @@ pub(super) fn has_most_of_parent(
     layout.parent(leaf).is_some_and(|parent| others(parent) < load(leaf) / UNEVEN)
 }
 
-/// Why a split cannot begin now. `vitals` has the reachable nodes.
-pub(crate) fn obstacle(
+/// Why a split cannot begin now. `health` has the reachable nodes.
+pub(crate) fn blocker(
     state: &State,
     partition: PartitionId,
     size: Option<&Size>,
-    vitals: &BTreeMap<NodeId, Vitals>,
-) -> Option<Obstacle> {
-    let waiting = |text: String| Some(Obstacle { text, space: false });
+    health: &BTreeMap<NodeId, NodeHealth>,
+) -> Option<Blocker> {
+    let waiting = |text: String| Some(Blocker { text, space: false });
     if state.tuning.paused {
         return waiting("rebalancing is paused; run `distkv resume`".into());
     }
     if state.key_groups.declaration.is_some() {
         return waiting("a key group is being declared".into());
     }
-    if state.moves.contains_key(&partition) || state.sound(partition) < state.replication_factor() {
+    if state.moves.contains_key(&partition)
+        || state.live_replicas(partition) < state.replication_factor()
+    {
         return waiting("the partition's replicas are moving".into());
     }
     let Some(size) = size else { return waiting("the partition's size is not known yet".into()) };
@@ -100,8 +102,8 @@ pub(crate) fn obstacle(
         true => AUTO_UPTIME.min(state.tuning.dead_node_timeout()),
         false => state.tuning.probation(),
     };
-    let counts = |report: &Vitals| report.uptime.is_none_or(|it| it >= uptime);
-    let established = state.storing().filter(|it| vitals.get(&it.node).is_some_and(counts));
+    let counts = |report: &NodeHealth| report.uptime.is_none_or(|it| it >= uptime);
+    let established = state.storing().filter(|it| health.get(&it.node).is_some_and(counts));
     let needs = |nodes| is_too_wide(state, partition, nodes);
     let for_nodes =
         !state.scale.requested.contains(&partition) && size.bytes <= state.scaling().split_size;
@@ -109,23 +111,25 @@ pub(crate) fn obstacle(
     if for_nodes && needs(state.storing().count()) && !needs(established.count()) {
         return waiting(format!("some nodes are down, or have run for less than {uptime:?}"));
     }
-    let holders = state.destined(partition);
+    let holders = state.target_replicas(partition);
     for node in holders.iter().map(|replica| replica.node) {
-        let stays = state.members.get(&node).is_some_and(|member| member.stays());
-        let Some(report) = vitals.get(&node).filter(|_| stays) else {
+        let stays = state.members.get(&node).is_some_and(|member| member.is_active());
+        let Some(report) = health.get(&node).filter(|_| stays) else {
             return waiting(format!("node {node} is down or leaving"));
         };
         // On disk, compaction rewrites the copy while the parent still exists.
-        let (needed, free, what) = match report.room {
-            Some(room) => (2 * size.bytes, if report.full { 0 } else { room }, "disk space"),
-            None => (size.bytes, report.memory_room, "memory"),
+        let (needed, free, what) = match report.free_bytes {
+            Some(free_bytes) => {
+                (2 * size.bytes, if report.full { 0 } else { free_bytes }, "disk space")
+            }
+            None => (size.bytes, report.free_memory, "memory"),
         };
         if free <= needed {
             let (needed, free) = (needed / MIB + 1, free / MIB);
             let text = format!(
                 "node {node} needs {needed} MiB of free {what} for the copy and has {free} MiB; free some, or add nodes"
             );
-            return Some(Obstacle { text, space: true });
+            return Some(Blocker { text, space: true });
         }
     }
     let busy = |node| state.scale.splits.keys().find(|other| state.hosted(**other, node).is_some());

@@ -1,30 +1,21 @@
 use super::*;
 use crate::metadata::Member;
+use crate::node::rebalance::plan::tests::new_member;
 use crate::placement::{Replica, Table};
 use crate::types::ReplicaId;
 use crate::types::config::Rescale;
 
 const GIB: u64 = 1024 * MIB;
 
-/// Eight partitions on the first of so many nodes.
+/// A cluster with eight partitions, all on node 1.
 fn cluster(nodes: u64, auto_split: bool) -> State {
     let mut state = State::default();
     (state.level, state.table) = (level::SCALING, Table::empty(8));
     for placed in &mut state.table.partitions {
         placed.replicas = vec![Replica { id: ReplicaId(1), node: NodeId(1) }];
     }
-    for node in (1..=nodes).map(NodeId) {
-        let (address, metadata) = (String::new(), ReplicaId(1));
-        let member = Member {
-            node,
-            address,
-            zone: None,
-            weight_milli: 1000,
-            metadata,
-            leaving: false,
-            dead: false,
-        };
-        state.members.insert(node, member);
+    for node in 1..=nodes {
+        state.members.insert(NodeId(node), Member { metadata: ReplicaId(1), ..new_member(node) });
     }
     let change =
         Rescale { replication_factor: Some(1), auto_split: Some(auto_split), split_size: None };
@@ -59,20 +50,18 @@ fn size_counts_only_with_automatic_splits() {
 }
 
 #[test]
-fn a_split_waits_for_space_and_says_how_much() {
+fn a_split_waits_for_space_and_reports_the_amount() {
     let mut state = cluster(1, true);
-    let why = |state: &State, vitals: Option<Vitals>| {
-        let vitals = vitals.map(|vitals| (NodeId(1), vitals)).into_iter().collect();
-        obstacle(state, PartitionId(0), Some(&size(GIB)), &vitals).map(|it| it.text)
+    let why = |state: &State, health: Option<NodeHealth>| {
+        let health = health.map(|health| (NodeId(1), health)).into_iter().collect();
+        blocker(state, PartitionId(0), Some(&size(GIB)), &health).map(|it| it.text)
     };
-    let disk = |room| Some(Vitals { room: Some(room), ..Vitals::default() });
+    let disk =
+        |free_bytes| Some(NodeHealth { free_bytes: Some(free_bytes), ..NodeHealth::default() });
     assert_eq!(why(&state, disk(3 * GIB)), None);
-    assert!(
-        why(&state, disk(GIB))
-            .unwrap()
-            .contains("needs 2049 MiB of free disk space for the copy and has 1024 MiB")
-    );
-    assert!(why(&state, Some(Vitals::default())).unwrap().contains("free memory"));
+    let reason = why(&state, disk(GIB)).unwrap();
+    assert!(reason.contains("needs 2049 MiB of free disk space for the copy and has 1024 MiB"));
+    assert!(why(&state, Some(NodeHealth::default())).unwrap().contains("free memory"));
     assert!(why(&state, None).unwrap().contains("is down"));
     state.tuning.paused = true;
     assert!(why(&state, disk(3 * GIB)).unwrap().contains("paused"));
@@ -92,7 +81,7 @@ fn a_leaf_that_is_mostly_one_key_group_is_not_split_again_for_its_size() {
     assert!(!splits(&state, GIB) && splits(&state, 900 * GIB));
 }
 
-/// One partition on the first three of so many nodes, led by the first.
+/// A cluster with one partition on nodes 1 to 3, led by node 1.
 pub(crate) fn auto_cluster(nodes: u64) -> State {
     let mut state = cluster(nodes, true);
     (state.level, state.table) = (level::AUTO_PLACEMENT, Table::empty(1));
@@ -120,9 +109,9 @@ fn an_auto_cluster_splits_once_nodes_outnumber_replicas_and_keeps_its_limits() {
 fn the_extra_node_of_a_slow_deploy_does_not_split_an_auto_cluster() {
     let waits = |seconds| {
         let uptime = Some(Duration::from_secs(seconds));
-        let report = Vitals { uptime, room: Some(GIB), ..Vitals::default() };
-        let vitals = (1..=4).map(|node| (NodeId(node), report.clone())).collect();
-        obstacle(&auto_cluster(4), PartitionId(0), Some(&size(MIB)), &vitals).is_some()
+        let report = NodeHealth { uptime, free_bytes: Some(GIB), ..NodeHealth::default() };
+        let health = (1..=4).map(|node| (NodeId(node), report.clone())).collect();
+        blocker(&auto_cluster(4), PartitionId(0), Some(&size(MIB)), &health).is_some()
     };
     assert!(waits(290) && !waits(300));
 }

@@ -23,29 +23,28 @@ use tokio::time::Instant;
 
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
-use crate::node::storage::space::{self, Level};
+use crate::node::storage::space;
 use crate::raft::{Group, Weight, blocking};
 use crate::types::{NodeId, Result};
 
-/// How often it is looked at what the logs take.
+/// How often the log size is checked.
 const PERIOD: Duration = Duration::from_millis(250);
-/// Between two times that it is looked for what all replicas have. There may be none for long, if the state writes
-/// nothing out.
-const LOOK: Duration = Duration::from_secs(1);
-/// Between two times that the engine is told to write out its tables.
-const FLUSH: Duration = Duration::from_secs(2);
-/// What an entry takes in memory, whatever it weighs on disk: many small ones are a burden as well.
-const ENTRY: u64 = 256;
-/// The part of the budget up to which logs keep what all replicas have. The less it is, the sooner are the log's
-/// files written to again, which is faster than new ones.
-const COMMON: u64 = 8;
-/// The engine is told to write out its tables after that part of the budget. With some nodes it is up to half of that less:
-/// what has come to all replicas at the same pace is not to be written out by all at once.
-const UNWRITTEN: u64 = 2;
-/// So many nodes have parts of their own.
-const PARTS: u64 = 64;
-/// A log of that many bytes is left alone when the disk is full: there is little to win.
-const LITTLE: u64 = 64 * 1024;
+/// How often the fully replicated prefix is updated. It may not advance for long if the engine does not flush.
+const REPLICATED_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between forced flushes.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+/// The memory overhead of an entry, so that many small entries count too.
+const ENTRY_OVERHEAD: u64 = 256;
+/// Fully replicated entries may use 1/N of the budget. A small share recycles segments sooner, which is faster than
+/// creating them.
+const REPLICATED_DIVISOR: u64 = 8;
+/// A flush is forced after 1/N of the budget. Each node lowers this by up to half, so that replicas do not all flush
+/// at once.
+const FLUSH_DIVISOR: u64 = 2;
+/// The number of distinct flush thresholds.
+const JITTER_STEPS: u64 = 64;
+/// The budget on a full disk. Compacting further gains little.
+const FULL_DISK_BUDGET: u64 = 64 * 1024;
 /// The log counts as idle if it has grown by less than [`SMALL`] in this time.
 const IDLE: Duration = Duration::from_secs(5);
 /// An idle log of this size is not worth a flush.
@@ -56,62 +55,61 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a purge in progress is checked.
 const POLL: Duration = Duration::from_millis(10);
-/// What a purged log may keep in segments other than the active one, and in spare files.
+/// The bytes that a purged log may keep in segments other than the active one, and in spare files.
 const INACTIVE: u64 = 2 * 1024 * 1024;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
     let durable = disk.storage.directory().is_some();
     let budget = disk.storage.config().log_entries(durable);
-    let (mut flushed, mut looked) = (Instant::now(), Instant::now());
-    // The least that the logs have held since all that they hold was written out: what has come since is
-    // all that writing out again could be good for.
-    let mut written = 0;
+    let (mut flushed, mut checked) = (Instant::now(), Instant::now());
+    // The smallest log size since the last flush. Another flush can free only the growth beyond it.
+    let mut baseline = 0;
     let mut sample = (Instant::now(), 0);
     loop {
         host.pause(PERIOD).await;
-        let full = disk.space.level() > Level::Plenty;
-        let budget = if full { LITTLE } else { budget };
-        let held = burden(disk.storage.log_weight());
-        written = written.min(held);
-        let needless = host.groups_that(Group::has_needless_entries);
-        if looked.elapsed() >= LOOK {
-            // For the others as well, whose logs may be longer.
-            host.groups().iter().for_each(Group::look_for_common);
-            if !full && held > budget / COMMON {
-                trim(host, budget / COMMON / 2, What::Common).await;
+        let full = disk.is_full();
+        let budget = if full { FULL_DISK_BUDGET } else { budget };
+        let log_size = footprint(disk.storage.log_size());
+        baseline = baseline.min(log_size);
+        let purgeable = host.groups_matching(Group::has_purgeable_entries);
+        if checked.elapsed() >= REPLICATED_INTERVAL {
+            // Also for the benefit of other replicas, whose logs may be longer.
+            host.groups().iter().for_each(Group::update_common_index);
+            if !full && log_size > budget / REPLICATED_DIVISOR {
+                compact_all(host, budget / REPLICATED_DIVISOR / 2, PurgeScope::Replicated).await;
             }
-            looked = Instant::now();
+            checked = Instant::now();
         }
-        for group in &needless {
-            shorten(host, group, u64::MAX, What::Any).await;
+        for group in &purgeable {
+            compact_group(host, group, u64::MAX, PurgeScope::Any).await;
         }
-        if burden(disk.storage.log_weight()) > budget {
-            trim(host, budget / 2, What::Any).await;
+        if footprint(disk.storage.log_size()) > budget {
+            compact_all(host, budget / 2, PurgeScope::Any).await;
         }
-        let held = burden(disk.storage.log_weight());
-        if !full && held > budget + budget / 4 {
+        let log_size = footprint(disk.storage.log_size());
+        if !full && log_size > budget + budget / 4 {
             for group in host.groups() {
-                group.outrun(group.weight().bytes / 2);
+                group.drop_lagging_followers(group.weight().bytes / 2);
             }
         }
-        let mut due = held > written + unwritten(budget, cluster.node);
+        let mut due = log_size > baseline + flush_threshold(budget, cluster.node);
         if durable && !full && sample.0.elapsed() >= IDLE {
-            if held.abs_diff(sample.1) < SMALL {
-                due |= shrink(host, disk, held).await && held > written + SMALL;
+            if log_size.abs_diff(sample.1) < SMALL {
+                due |= shrink(host, disk, log_size).await && log_size > baseline + SMALL;
             }
-            sample = (Instant::now(), held);
+            sample = (Instant::now(), log_size);
         }
-        // Asked only when a flush may follow, because asking resets the answer.
-        due |= !full && flushed.elapsed() >= FLUSH && disk.storage.engine().wants_flush();
-        if (due || !needless.is_empty()) && flushed.elapsed() >= FLUSH {
+        // Call `wants_flush` only when a flush may follow, because it resets its flag.
+        due |= !full && flushed.elapsed() >= FLUSH_INTERVAL && disk.storage.engine().wants_flush();
+        if (due || !purgeable.is_empty()) && flushed.elapsed() >= FLUSH_INTERVAL {
             let engine = disk.storage.engine();
             match tokio::task::spawn_blocking(move || engine.flush()).await {
-                Ok(Ok(())) => written = held,
+                Ok(Ok(())) => baseline = log_size,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "cannot flush the state, so logs are not compacted");
                 }
-                // Only the end of the node ends it.
+                // The node is shutting down.
                 Err(_) => return,
             }
             flushed = Instant::now();
@@ -120,18 +118,18 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
 }
 
 /// Purges an idle log that is larger than the state. Returns whether it still is, so that a flush would help.
-async fn shrink(host: &Host, disk: &Disk, held: u64) -> bool {
-    let excessive = exceeds_state(disk, held).await && !purge(host, disk, PERIOD).await;
+async fn shrink(host: &Host, disk: &Disk, log_size: u64) -> bool {
+    let excessive = exceeds_state(disk, log_size).await && !purge(host, disk, PERIOD).await;
     disk.storage.shrink_log();
     excessive
 }
 
 /// Shrinks the log and the reserve of a cluster's only node, which may never stay open long enough to become idle.
 pub(crate) async fn before_stop(cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
-    let held = burden(disk.storage.log_weight());
-    let usable = disk.storage.failure().is_none() && disk.space.level() == Level::Plenty;
+    let log_size = footprint(disk.storage.log_size());
+    let usable = disk.storage.failure().is_none() && !disk.is_full();
     let alone = cluster.state().members.len() == 1;
-    if !(alone && usable && disk.storage.directory().is_some() && held > SMALL) {
+    if !(alone && usable && disk.storage.directory().is_some() && log_size > SMALL) {
         return Ok(());
     }
     let engine = disk.storage.engine();
@@ -139,8 +137,8 @@ pub(crate) async fn before_stop(cluster: &ClusterView, host: &Host, disk: &Disk)
         Ok(flushed) => flushed?,
         Err(_) => return Ok(()),
     }
-    host.groups().iter().for_each(Group::look_for_common);
-    if !(exceeds_state(disk, held).await && purge(host, disk, STOP_TIMEOUT).await) {
+    host.groups().iter().for_each(Group::update_common_index);
+    if !(exceeds_state(disk, log_size).await && purge(host, disk, STOP_TIMEOUT).await) {
         return Ok(());
     }
     let deadline = Instant::now() + STOP_TIMEOUT;
@@ -153,66 +151,67 @@ pub(crate) async fn before_stop(cluster: &ClusterView, host: &Host, disk: &Disk)
     blocking(move || space::fit_reserve(&storage)).await
 }
 
-async fn exceeds_state(disk: &Disk, held: u64) -> bool {
+async fn exceeds_state(disk: &Disk, log_size: u64) -> bool {
     let storage = disk.storage.clone();
-    held > SMALL && blocking(move || storage.state_bytes()).await.is_ok_and(|state| held > state)
+    log_size > SMALL
+        && blocking(move || storage.state_bytes()).await.is_ok_and(|state| log_size > state)
 }
 
-/// Purges what all replicas have, which takes several rounds. Returns whether the log became small in time.
+/// Purges fully replicated entries, which takes several rounds. Returns whether the log became small in time.
 async fn purge(host: &Host, disk: &Disk, timeout: Duration) -> bool {
     let deadline = Instant::now() + timeout;
-    while burden(disk.storage.log_weight()) > SMALL {
+    while footprint(disk.storage.log_size()) > SMALL {
         if Instant::now() >= deadline {
             return false;
         }
-        trim(host, 0, What::Common).await;
+        compact_all(host, 0, PurgeScope::Replicated).await;
         tokio::time::sleep(POLL).await;
     }
     true
 }
 
-/// How much may come to the logs before the engine is told to write out its tables.
-fn unwritten(budget: u64, node: NodeId) -> u64 {
-    let most = budget / UNWRITTEN;
-    most - most / 2 / PARTS * (node.0 % PARTS)
+/// The log growth after which this node forces a flush.
+fn flush_threshold(budget: u64, node: NodeId) -> u64 {
+    let most = budget / FLUSH_DIVISOR;
+    most - most / 2 / JITTER_STEPS * (node.0 % JITTER_STEPS)
 }
 
-fn burden(weight: Weight) -> u64 {
-    weight.bytes.saturating_add(weight.entries.saturating_mul(ENTRY))
+fn footprint(size: Weight) -> u64 {
+    size.bytes.saturating_add(size.entries.saturating_mul(ENTRY_OVERHEAD))
 }
 
-/// What a log is to forget.
+/// The entries that may be purged.
 #[derive(Clone, Copy)]
-enum What {
-    /// What all replicas of its group have.
-    Common,
+enum PurgeScope {
+    /// Entries that all replicas have.
+    Replicated,
     Any,
 }
 
-/// Trims the logs so that those of all groups together keep that much, each as much as any other.
-async fn trim(host: &Host, keep: u64, what: What) {
+/// Compacts the logs to `keep` bytes in total, with an equal share for each group.
+async fn compact_all(host: &Host, keep: u64, scope: PurgeScope) {
     let mut groups = host.groups();
     let share = keep / groups.len() as u64;
-    groups.retain(|group| burden(group.weight()) > share);
-    groups.sort_by_key(|group| std::cmp::Reverse(burden(group.weight())));
+    groups.retain(|group| footprint(group.weight()) > share);
+    groups.sort_by_key(|group| std::cmp::Reverse(footprint(group.weight())));
     for group in groups {
-        let weight = group.weight();
-        // Entries are dropped by their bytes; small ones weigh more than those.
-        let part = u128::from(share) * u128::from(weight.bytes) / u128::from(burden(weight).max(1));
+        let size = group.weight();
+        // Convert the share to payload bytes, without the per-entry overhead.
+        let part = u128::from(share) * u128::from(size.bytes) / u128::from(footprint(size).max(1));
         let keep = u64::try_from(part).unwrap_or(u64::MAX);
-        shorten(host, &group, keep, what).await;
+        compact_group(host, &group, keep, scope).await;
     }
 }
 
-async fn shorten(host: &Host, group: &Group, keep: u64, what: What) {
-    let trimmed = match what {
-        What::Common => group.trim_common(keep).await,
-        What::Any => group.trim(keep).await,
+async fn compact_group(host: &Host, group: &Group, keep: u64, scope: PurgeScope) {
+    let compacted = match scope {
+        PurgeScope::Replicated => group.compact_common_prefix(keep).await,
+        PurgeScope::Any => group.compact_log(keep).await,
     };
-    if let Err(error) = trimmed {
+    if let Err(error) = compacted {
         tracing::debug!(group = %group.tag().group, %error, "log compaction failed");
     }
-    if group.damage().is_some() {
-        host.raise_alarm();
+    if group.corruption().is_some() {
+        host.wake_reconciler();
     }
 }

@@ -17,31 +17,36 @@ use crate::rpc::convert;
 use crate::rpc::message::{self, reply};
 use crate::types::{GroupId, NodeId};
 
-/// How long nothing must have happened in a group before it may be quiet.
-const CALM: Duration = Duration::from_secs(3);
+/// How long a group must be idle before it can quiesce.
+const MIN_IDLE: Duration = Duration::from_secs(3);
 
-/// The groups led here in which nothing happens, and since when.
-type Calm = BTreeMap<GroupId, (Idle, Instant)>;
+/// The idle groups that this node leads, and when each became idle.
+type IdleGroups = BTreeMap<GroupId, (Idle, Instant)>;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     let period = cluster.timers.election_max / 2;
-    let (mut calm, mut next) = (Calm::new(), Instant::now());
+    let (mut idle_groups, mut next) = (IdleGroups::new(), Instant::now());
     loop {
         if Instant::now() >= next {
             next = host.pause(period).deadline();
-            calm = ask(cluster, host, &calm, period).await;
+            idle_groups = quiesce_idle(cluster, host, &idle_groups, period).await;
         }
         let due = wake_overdue(host);
         tokio::time::sleep_until(due.map_or(next, |due| due.min(next))).await;
     }
 }
 
-/// Asks the other nodes to agree on what is quiet of what is led here.
-async fn ask(cluster: &ClusterView, host: &Host, before: &Calm, patience: Duration) -> Calm {
-    let (reachable, asked) = (cluster.reachable(), Instant::now());
-    let (mut calm, mut quiet) = (Calm::new(), Vec::new());
-    let mut questions = BTreeMap::<NodeId, message::Quiesce>::new();
+/// Quiesces the idle groups that this node leads, if their followers confirm.
+async fn quiesce_idle(
+    cluster: &ClusterView,
+    host: &Host,
+    before: &IdleGroups,
+    timeout: Duration,
+) -> IdleGroups {
+    let (reachable, sent_at) = (cluster.reachable(), Instant::now());
+    let (mut idle_groups, mut quiescing) = (IdleGroups::new(), Vec::new());
+    let mut requests = BTreeMap::<NodeId, message::Quiesce>::new();
     for group in host.groups() {
         let id = group.tag().group;
         let Some(idle) = group.idle() else { continue };
@@ -51,55 +56,57 @@ async fn ask(cluster: &ClusterView, host: &Host, before: &Calm, patience: Durati
         }
         let since = match before.get(&id) {
             Some((known, since)) if *known == idle => *since,
-            _ => asked,
+            _ => sent_at,
         };
-        if since.elapsed() >= CALM {
+        if since.elapsed() >= MIN_IDLE {
             for (other, node) in idle.others() {
-                questions.entry(*node).or_default().groups.push(idle.ask(id, *other));
+                requests.entry(*node).or_default().groups.push(idle.ask(id, *other));
             }
-            quiet.push(group);
+            quiescing.push(group);
         }
-        calm.insert(id, (idle, since));
+        idle_groups.insert(id, (idle, since));
     }
-    let answers = questions.into_iter().map(|(node, question)| {
-        let all: Vec<u32> = question.groups.iter().map(|quiet| quiet.group).collect();
-        let answer = cluster.pool.node(node).call(question.into(), patience);
+    let responses = requests.into_iter().map(|(node, request)| {
+        let all: Vec<u32> = request.groups.iter().map(|quiescing| quiescing.group).collect();
+        let response = cluster.pool.node(node).call(request.into(), timeout);
         async move {
-            match answer.await {
-                Ok(reply::Body::Quiesced(answer)) => answer.awake,
+            match response.await {
+                Ok(reply::Body::Quiesced(response)) => response.awake,
                 _ => all,
             }
         }
     });
-    let answers = futures::future::join_all(answers).await;
-    let awake: BTreeSet<u32> = answers.into_iter().flatten().collect();
-    for group in quiet {
+    let responses = futures::future::join_all(responses).await;
+    let awake: BTreeSet<u32> = responses.into_iter().flatten().collect();
+    for group in quiescing {
         let id = group.tag().group;
         if awake.contains(&id.number()) {
-            calm.remove(&id);
+            idle_groups.remove(&id);
             group.wake();
-        } else if let Some((idle, _)) = calm.get(&id) {
-            group.quiesce(idle, asked);
+        } else if let Some((idle, _)) = idle_groups.get(&id) {
+            group.quiesce(idle, sent_at);
         }
     }
-    calm
+    idle_groups
 }
 
-/// Agrees, or not, for the replicas here.
-pub(crate) fn answer(host: &Host, question: &message::Quiesce) -> message::Quiesced {
-    let agrees = |quiet: &message::QuietGroup| {
-        let group = convert::group_id(quiet.group).ok().and_then(|id| host.group(id));
-        group.is_some_and(|group| group.tag().replica.0 == quiet.to && group.follow_quietly(quiet))
+/// Handles a leader's request to quiesce local replicas.
+pub(crate) fn handle_request(host: &Host, request: &message::Quiesce) -> message::Quiesced {
+    let agrees = |quiescing: &message::QuietGroup| {
+        let group = convert::group_id(quiescing.group).ok().and_then(|id| host.group(id));
+        group.is_some_and(|group| {
+            group.tag().replica.0 == quiescing.to && group.quiesce_follower(quiescing)
+        })
     };
-    let awake = question.groups.iter().filter(|quiet| !agrees(quiet));
-    message::Quiesced { awake: awake.map(|quiet| quiet.group).collect() }
+    let awake = request.groups.iter().filter(|quiescing| !agrees(quiescing));
+    message::Quiesced { awake: awake.map(|quiescing| quiescing.group).collect() }
 }
 
-/// Has the clocks of those go on that have not heard of their leaders for too long. When the next one is due.
+/// Restarts the timers of quiescent followers whose leader's confirmation is overdue. Returns the next deadline.
 fn wake_overdue(host: &Host) -> Option<Instant> {
     let mut next = None;
     for group in host.groups() {
-        let Some(due) = group.waits_until() else { continue };
+        let Some(due) = group.wake_deadline() else { continue };
         if due <= Instant::now() {
             group.wake();
         } else {

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use crate::node::context::Disk;
 use crate::node::host::Host;
-use crate::node::storage::space::Level;
 use crate::raft::blocking;
 
-/// The pause between attempts. It doubles with each one that has the engine reopened.
+/// The pause between attempts. It doubles with each one that causes the engine to be reopened.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
@@ -17,7 +16,7 @@ pub(crate) async fn run(host: &Host, disk: &Disk) {
     let (mut pause, running) = (FIRST_PAUSE, Arc::new(()));
     while disk.storage.directory().is_some() {
         host.pause(pause).await;
-        if disk.space.level() == Level::Plenty {
+        if !disk.is_full() {
             pause = FIRST_PAUSE;
             continue;
         }

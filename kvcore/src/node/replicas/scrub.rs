@@ -1,21 +1,21 @@
-//! Reads the state of every replica here, the metadata included, at a limited rate, so that checksums are verified for data
-//! that nobody reads.
+//! Reads all local state, including the metadata, at a limited rate, to verify the checksums of cold data.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::engine::{BULK_BYTES, Measure, keys};
+use crate::engine::{BULK_BYTES, PageLimits, keys};
 use crate::node::context::{ClusterView, Counters, Disk};
 use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::types::config::NodeOptions;
 use crate::types::rate_limit::transfer_time;
-use crate::types::{Error, GroupId, Kind, PartitionId, Result, Seam};
+use crate::types::{Environment, Error, GroupId, Kind, PartitionId, Result};
 
 /// The longest wait for the first pass. A process that is restarted daily must get its passes too.
 const FIRST_PASS: Duration = Duration::from_secs(600);
-/// One step.
-const PAGE: Measure = Measure { items: 32 * 1024, bytes: BULK_BYTES, whole: usize::MAX, head: 0 };
+/// The limits of one read.
+const PAGE: PageLimits =
+    PageLimits { items: 32 * 1024, bytes: BULK_BYTES, whole: usize::MAX, head: 0 };
 
 /// Runs until it is dropped.
 pub(crate) async fn run(
@@ -24,7 +24,7 @@ pub(crate) async fn run(
     disk: &Disk,
     counters: &Counters,
     options: &NodeOptions,
-    seam: &Seam,
+    env: &Environment,
 ) {
     let config = &options.scrub;
     if config.rate == 0 || disk.storage.directory().is_none() {
@@ -35,7 +35,7 @@ pub(crate) async fn run(
         scrub_metadata(host, disk, counters, options).await;
         // A random start, so that interrupted passes still cover all partitions in time.
         let mut partitions = Vec::from_iter(cluster.state().table.layout.leaves());
-        let first = seam.entropy.next_u64() as usize % partitions.len().max(1);
+        let first = env.entropy.next_u64() as usize % partitions.len().max(1);
         partitions.rotate_left(first);
         for partition in partitions {
             let Some(tag) = host.replica(partition).map(|replica| replica.group().tag()) else {
@@ -80,13 +80,8 @@ async fn scrub(
             let read = move || {
                 let page = engine.stored_view()?.page(family, rest, false, PAGE)?;
                 let bytes: usize = page.items.iter().map(|item| item.key.len() + item.length).sum();
-                Ok((
-                    bytes,
-                    page.items
-                        .last()
-                        .filter(|_| page.more)
-                        .map(|last| [&last.key[..], &[0]].concat()),
-                ))
+                let last = page.items.last().filter(|_| page.more);
+                Ok((bytes, last.map(|last| [&last.key[..], &[0]].concat())))
             };
             let (bytes, next) = host.reads.scans.read(read).await?;
             counters.scrub_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -98,7 +93,7 @@ async fn scrub(
     Ok(())
 }
 
-/// Acts on an error that a background read has met.
+/// Handles an error from a background read.
 pub(super) fn report(
     cluster: &ClusterView,
     host: &Host,
@@ -113,8 +108,8 @@ pub(super) fn report(
     counters.scrub_errors.fetch_add(1, Ordering::Relaxed);
     if is_replaceable(cluster, &replica) {
         tracing::error!(%partition, %error, "the scrub found corruption; the replica will be replaced");
-        replica.group().found_damaged(error);
-        host.raise_alarm();
+        replica.group().report_corruption(error);
+        host.wake_reconciler();
     } else {
         // Stopping it would make the readable keys unavailable too.
         tracing::error!(%partition, %error, "the scrub found corruption, and no quorum of other replicas can replace this one; see docs/recovery.md");
@@ -127,7 +122,7 @@ fn is_corruption(error: &Error) -> bool {
 
 fn is_replaceable(cluster: &ClusterView, replica: &Replica) -> bool {
     let (state, serving, partition) = (cluster.state(), cluster.serving(), replica.partition());
-    let placed = state.destined(partition);
+    let placed = state.target_replicas(partition);
     let others =
         placed.iter().filter(|other| other.id != replica.id() && serving.contains(&other.node));
     !state.moves.contains_key(&partition) && others.count() * 2 > placed.len()

@@ -6,13 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Background, Batch, erasure, keys};
+use crate::engine::{Background, Batch, keys, range_deletes};
 use crate::metadata::State;
 use crate::node::context::{ClusterView, Counters, Disk};
 use crate::node::host::Host;
-use crate::node::storage::space::Level;
 use crate::partition::{Copied, Replica};
-use crate::raft::{Hold, blocking, offline};
+use crate::raft::{GroupLock, blocking, offline};
 use crate::rpc::message::SplitProgress;
 use crate::types::rate_limit::transfer_time;
 use crate::types::{Error, GroupId, Kind, PartitionId, ReplicaId, Result};
@@ -27,7 +26,7 @@ const STEP_BYTES: usize = 32 * 1024;
 const RETRY: Duration = Duration::from_millis(500);
 const FAILURES: u32 = 3;
 /// How long deleting an earlier copy waits for the engine.
-const ERASE: Duration = Duration::from_secs(30);
+const ERASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The copy for one split.
 struct Job<'a> {
@@ -62,24 +61,26 @@ pub(super) async fn run(
             Ok(false) => tokio::time::sleep(STEP).await,
             Err(error) => {
                 failures += 1;
-                let lasting = matches!(error.kind(), Kind::StorageFull | Kind::Corruption);
+                let permanent = matches!(error.kind(), Kind::StorageFull | Kind::Corruption);
                 if failures <= FAILURES {
                     tracing::warn!(partition = %parent, %error, "cannot copy the partition for its split");
                 }
                 if error.kind() == Kind::Corruption {
                     super::scrub::report(cluster, host, counters, parent, &error);
                 }
-                job.note(|it| (it.ready, it.failed) = (false, lasting || failures >= FAILURES));
+                job.update_progress(|it| {
+                    (it.ready, it.failed) = (false, permanent || failures >= FAILURES)
+                });
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
-    job.note(|it| (it.ready, it.built, it.failed) = (true, true, false));
-    host.raise_alarm();
+    job.update_progress(|it| (it.ready, it.built, it.failed) = (true, true, false));
+    host.wake_reconciler();
 }
 
 impl Job<'_> {
-    fn note(&self, change: impl FnOnce(&mut SplitProgress)) {
+    fn update_progress(&self, change: impl FnOnce(&mut SplitProgress)) {
         let new = SplitProgress { split: self.split.0, ..SplitProgress::default() };
         change(self.host.splits.lock().entry(self.split).or_insert(new));
     }
@@ -90,10 +91,10 @@ impl Job<'_> {
         if storage.failure().is_some() {
             return Ok(false);
         }
-        let [lower, upper] = children.map(|child| storage.staging().hold(child.group));
-        let holds = [lower?, upper?];
+        let [lower, upper] = children.map(|child| storage.staging().lock_group(child.group));
+        let locks = [lower?, upper?];
         let logs = [storage.log(children[0])?, storage.log(children[1])?];
-        // A child that has run must never get its first state again: it may have lost a later one.
+        // Never rebuild a child that has already run: that could roll back its state.
         let owned = move || {
             let [lower, upper] =
                 children.map(|it| Ok::<_, Error>(storage.owner(it.group)? >= Some(it.replica)));
@@ -103,12 +104,12 @@ impl Job<'_> {
             return Ok(true);
         }
         let Some(parent) = self.host.replica(self.parent) else { return Ok(false) };
-        // By these logs the copy is found and deleted if the split is cancelled.
+        // These logs let the cleanup find and delete the copy if the split is cancelled.
         for (child, log) in children.iter().zip(&logs) {
             offline::create_log(*child, log.clone()).await?;
         }
-        self.erase(holds.clone()).await?;
-        self.copy(&parent, &holds).await?;
+        self.erase(locks.clone()).await?;
+        self.copy(&parent, &locks).await?;
         self.flush().await?;
         for log in logs {
             offline::continue_log(log).await?;
@@ -116,13 +117,13 @@ impl Job<'_> {
         Ok(true)
     }
 
-    async fn erase(&self, holds: [Hold; 2]) -> Result<()> {
+    async fn erase(&self, locks: [GroupLock; 2]) -> Result<()> {
         let engine = self.disk.storage.engine();
         let ranges = self.children.map(|child| keys::stored(child.group)).concat();
         blocking(move || {
-            let _holds = holds;
-            let batch = erasure(engine.view()?.as_ref(), &ranges);
-            engine.write_waiting(&batch, ERASE)
+            let _locks = locks;
+            let batch = range_deletes(engine.view()?.as_ref(), &ranges);
+            engine.write_waiting(&batch, ERASE_TIMEOUT)
         })
         .await
     }
@@ -133,13 +134,13 @@ impl Job<'_> {
     }
 
     /// Copies until the parent is sealed and the children are complete.
-    async fn copy(&self, parent: &Arc<Replica>, holds: &[Hold; 2]) -> Result<()> {
+    async fn copy(&self, parent: &Arc<Replica>, locks: &[GroupLock; 2]) -> Result<()> {
         let Job { cluster, host, disk, .. } = *self;
         let (mut flushed, mut background) = (false, Background::default());
         let mut copier = parent.copier(self.state.table.layout.clone());
-        self.note(|it| it.copied_bytes = 0);
+        self.update_progress(|it| it.copied_bytes = 0);
         loop {
-            if disk.space.level() > Level::Plenty && !parent.is_sealed() {
+            if disk.is_full() && !parent.is_sealed() {
                 return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
             }
             let sealed = parent.is_sealed();
@@ -149,12 +150,12 @@ impl Job<'_> {
                     STEP_BYTES.max((disk.move_rate(&cluster.state()) / STEPS_PER_SECOND) as usize)
                 }
             };
-            let (group, holds) = (parent.group().clone(), holds.clone());
+            let (group, locks) = (parent.group().clone(), locks.clone());
             let step = blocking(move || {
                 // A cancelled split must not erase the children while a file is still being ingested.
-                let _holds = holds;
+                let _locks = locks;
                 let mut step = || {
-                    let mut copied = group.look(|| copier.step(limit))?;
+                    let mut copied = group.read_state(|| copier.step(limit))?;
                     copier.load(&mut copied).map(|()| copied)
                 };
                 // After the seal, writes wait for the copy.
@@ -180,17 +181,17 @@ impl Job<'_> {
                 flushed = true;
                 continue;
             }
-            self.note(|it| {
+            self.update_progress(|it| {
                 (it.copied_bytes, it.ready) = (it.copied_bytes + bytes as u64, caught_up)
             });
-            let paced = transfer_time(paced_bytes as u64, disk.move_rate(&cluster.state()));
-            drop(tokio::time::timeout(if caught_up { STEP } else { paced }, parent.sealed()).await);
+            let delay = transfer_time(paced_bytes as u64, disk.move_rate(&cluster.state()));
+            drop(tokio::time::timeout(if caught_up { STEP } else { delay }, parent.sealed()).await);
         }
     }
 
     fn add_replica_records(&self, batch: &mut Batch) -> Result<()> {
         for (id, tag) in self.state.table.layout.children(self.parent).iter().zip(self.children) {
-            let voters = self.state.destined(*id).into_iter().map(|it| (it.id, it.node));
+            let voters = self.state.target_replicas(*id).into_iter().map(|it| (it.id, it.node));
             offline::create_state(tag, &Vec::from_iter(voters), batch)?;
         }
         Ok(())

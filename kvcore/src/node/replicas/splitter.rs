@@ -1,7 +1,7 @@
 //! Executes the splits of the partitions that this node holds. ADR 0024 describes the protocol.
 //!
-//! The parent's leader seals or cancels. Any of its nodes records the steps after the seal, so they depend on no single
-//! one. Progress is read from the groups and the metadata, so a split survives any restart.
+//! The parent's leader either seals it, which ends its writes, or cancels the split. After the seal, any of its nodes
+//! records the steps. Progress is read from the groups and the metadata, so a split survives any restart.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ const ELECTION_PERIOD: Duration = Duration::from_millis(5);
 /// After this long the children's election is left to their timers.
 const ELECTION: Duration = Duration::from_secs(3);
 /// The timeouts of a request for progress, and of a decision.
-const ASK: Duration = Duration::from_millis(200);
-const DECIDE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A split is cancelled after this long without progress. After the seal, a node gets as long to start the children, and
 /// then needs their snapshots.
 const STALL: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, counter
         tokio::select! {
             biased;
             Some(split) = jobs.next() => drop(running.remove(&split)),
-            // The watch ends with the node.
+            // The channel closes only on shutdown.
             _ = watch.changed() => {}
         }
     }
@@ -96,13 +96,13 @@ impl Job<'_> {
     }
 
     /// The progress on each of the parent's nodes; `None` for one that does not answer.
-    fn survey(&self) -> FuturesUnordered<impl Future<Output = Option<SplitProgress>>> {
+    fn poll_progress(&self) -> FuturesUnordered<impl Future<Output = Option<SplitProgress>>> {
         let (cluster, host, split) = (self.cluster, self.host, self.split.0);
-        let ask = move |node| async move {
+        let fetch = move |node| async move {
             let all = match node == cluster.node {
                 true => progress(cluster, host),
                 false => {
-                    let timeout = cluster.timers.for_network(ASK);
+                    let timeout = cluster.timers.for_network(REQUEST_TIMEOUT);
                     let pong =
                         cluster.pool.node(node).call(message::Ping::default().into(), timeout);
                     message::Pong::try_from(pong.await.ok()?).ok()?.splits
@@ -110,21 +110,25 @@ impl Job<'_> {
             };
             Some(all.into_iter().find(|it| it.split == split).unwrap_or_default())
         };
-        self.state.destined(self.parent).into_iter().map(|replica| ask(replica.node)).collect()
+        self.state
+            .target_replicas(self.parent)
+            .into_iter()
+            .map(|replica| fetch(replica.node))
+            .collect()
     }
 
     /// Whether a replica has to move, which it cannot during the split.
     fn blocks_repair(&self) -> bool {
         let now = self.cluster.state();
-        self.state.destined(self.parent).iter().any(|replica| !now.stays(replica.node))
+        self.state.target_replicas(self.parent).iter().any(|replica| !now.is_active(replica.node))
     }
 
     async fn record(&self, step: SplitStep) -> Result<()> {
         let change = Change::AdvanceSplit { partition: self.parent, split: self.split, step };
-        self.cluster.decide(&change, DECIDE).await.map(drop)
+        self.cluster.propose(&change, PROPOSE_TIMEOUT).await.map(drop)
     }
 
-    /// Has the parent's log decide, and records the decision.
+    /// Seals or cancels the split through the parent's log, and records the outcome.
     async fn decide(&self) {
         let (mut progressed, mut copied) = (Instant::now(), 0);
         while self.cluster.state().scale.splits.get(&self.parent).is_some_and(|it| !it.sealed) {
@@ -135,14 +139,14 @@ impl Job<'_> {
             let step = if parent.is_sealed() {
                 self.record(SplitStep::Sealed).await
             } else if parent.group().leads() {
-                let all: Vec<_> = self.survey().collect().await;
+                let all: Vec<_> = self.poll_progress().collect().await;
                 let sum = all.iter().flatten().map(|it| it.copied_bytes).sum();
                 if std::mem::replace(&mut copied, sum) != sum && all.iter().all(Option::is_some) {
                     progressed = Instant::now();
                 }
                 let stalled = progressed.elapsed() >= STALL;
                 let step = self.lead(&parent, &all, stalled);
-                tokio::time::timeout(2 * DECIDE, step).await.unwrap_or(Ok(()))
+                tokio::time::timeout(2 * PROPOSE_TIMEOUT, step).await.unwrap_or(Ok(()))
             } else {
                 progressed = Instant::now();
                 Ok(())
@@ -200,14 +204,15 @@ impl Job<'_> {
         Some([self.host.replica(lower)?, self.host.replica(upper)?])
     }
 
-    /// On the parent's leader: has the children elect their replicas here, as soon as a quorum runs.
+    /// On the parent's leader: starts elections in the local children as soon as a quorum runs.
     async fn elect(&self) {
-        let nodes = self.state.destined(self.parent).len();
+        let nodes = self.state.target_replicas(self.parent).len();
         let leads = || self.host.replica(self.parent).is_some_and(|it| it.group().leads());
         let mut pause = PERIOD / 2;
         while nodes > 1 && leads() {
-            let started =
-                self.survey().filter(|it| std::future::ready(it.is_some_and(|it| it.started)));
+            let started = self
+                .poll_progress()
+                .filter(|it| std::future::ready(it.is_some_and(|it| it.started)));
             let quorum = started.take(nodes / 2 + 1).count().await * 2 > nodes;
             let Some(children) = self.children().filter(|_| quorum) else {
                 tokio::time::sleep(ELECTION_PERIOD).await;
@@ -230,7 +235,7 @@ impl Job<'_> {
         loop {
             let established = |child: &Arc<Replica>| child.group().is_established();
             if self.children().is_some_and(|children| children.iter().all(established)) {
-                let all: Vec<_> = self.survey().collect().await;
+                let all: Vec<_> = self.poll_progress().collect().await;
                 let started = all.iter().all(|it| it.map_or(self.blocks_repair(), |it| it.started));
                 if (started || built.elapsed() >= STALL)
                     && self.record(SplitStep::Finished).await.is_ok()

@@ -14,10 +14,10 @@ use crate::partition::{Breakdown, Replica, UsageQuery};
 use crate::rpc::message::PrefixSize;
 use crate::types::Result;
 
-/// What one measurement may read on a node, and at least in each partition. A key counts for 256 bytes more than it has.
+/// The read budgets of a measurement per node, and the minimum per partition. Each key costs 256 extra bytes.
 const REQUEST_BUDGET: u64 = 512 << 20;
 const QUOTA_BUDGET: u64 = 64 << 20;
-const LEAST_BUDGET: u64 = 2 << 20;
+const MIN_BUDGET: u64 = 2 << 20;
 /// The shortest pause between measurements for the quotas. It is at least this many times as long as the last one took.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
@@ -69,7 +69,7 @@ async fn measure_quota(
     (!parts.is_empty()).then(|| prefix_size(prefix, parts))
 }
 
-/// The query for each of so many replicas, which share the node's budget.
+/// Builds the per-replica query, with an equal share of the node's budget.
 fn query(
     cluster: &ClusterView,
     replicas: usize,
@@ -82,7 +82,7 @@ fn query(
         Some(_) => REQUEST_BUDGET,
         None => QUOTA_BUDGET,
     };
-    let budget = (budget / replicas.max(1) as u64).max(LEAST_BUDGET);
+    let budget = (budget / replicas.max(1) as u64).max(MIN_BUDGET);
     Arc::new(UsageQuery { prefix, separator, budget, flush: separator.map(|_| Once::new()) })
 }
 
@@ -98,7 +98,7 @@ async fn add(
     host.reads.scans.read(measure).await
 }
 
-/// Keeps the use of the quotas current. Runs until it is dropped.
+/// Keeps quota usage current. Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) {
     let mut changes = cluster.metadata.watch();
     loop {
@@ -151,7 +151,7 @@ async fn sum(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) -> Infallib
     loop {
         usage.keep_own_sizes(&leaders(cluster, host).iter().map(|it| it.partition()).collect());
         let others =
-            cluster.vitals.lock().values().flat_map(|it| it.prefix_sizes.clone()).collect();
+            cluster.peer_health.lock().values().flat_map(|it| it.prefix_sizes.clone()).collect();
         let state = cluster.state();
         usage.update_sizes(&state.quotas, &state.table.layout, others);
         drop(state);

@@ -1,8 +1,12 @@
 //! The audit log: administrative actions and denials, under the target `distkv::audit`.
 //!
-//! It never holds a token, a token's hash or a value, and of keys only prefixes and the names of broken locks. Text from callers is escaped and shortened.
+//! It never contains tokens, token hashes or values. The only key data are prefixes and the names of broken locks.
+//! Text from callers is quoted, escaped and truncated.
 
+use std::fmt::Display;
 use std::net::IpAddr;
+
+use itertools::Itertools;
 
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::manage::Action;
@@ -44,57 +48,111 @@ impl Drop for AdminAction {
     }
 }
 
+/// Formats an action as `Name (field: value, ...)`. `{:?}` is used only on strings, to quote and escape them.
 fn text(request: Audit<'_>) -> String {
     match request {
         Audit::Text(text) => text.into(),
-        Audit::Manage(action) => match action {
-            Action::Leave(leave) => format!("Leave {{ node: {} }}", NodeId(leave.node)),
-            Action::CancelLeave(leave) => format!("CancelLeave {{ node: {} }}", NodeId(leave.node)),
-            Action::Remove(remove) => {
-                format!("Remove {{ node: {}, force: {} }}", NodeId(remove.node), remove.force)
-            }
-            Action::Transfer(to) => {
-                format!("Transfer {{ partition: {}, node: {} }}", to.partition, NodeId(to.node))
-            }
-            Action::Tune(tune) => format!("{tune:?}"),
-            Action::Rescale(rescale) => format!("{rescale:?}"),
-            Action::Split(split) => format!("{split:?}"),
-        },
-        Audit::Access(change) => match parse(&change.json) {
-            Ok(AccessChange::AddToken { user, id, .. }) => {
-                format!("AddToken {{ user: {user:?}, id: {id:?} }}")
-            }
-            Ok(AccessChange::GrantPrefix { role, prefix, permission }) => format!(
-                "GrantPrefix {{ role: {role:?}, permission: {permission}, prefix: \"{}\" }}",
-                prefix.escape_ascii()
-            ),
-            Ok(AccessChange::RevokePrefix { role, prefix }) => {
-                format!("RevokePrefix {{ role: {role:?}, prefix: \"{}\" }}", prefix.escape_ascii())
-            }
-            Ok(other) => format!("{other:?}"),
-            Err(_) => "unknown".into(),
-        },
-        Audit::Join(join) => {
-            format!("Join {{ node: {}, address: {:?} }}", NodeId(join.node), join.address)
+        Audit::Manage(action) => manage_text(action),
+        Audit::Access(change) => parse(&change.json).map_or_else(|_| "unknown".into(), access_text),
+        Audit::Operate(action) => operate_text(action),
+        Audit::Join(it) => format!("Join (node: {}, address: {:?})", NodeId(it.node), it.address),
+        Audit::Colocate(it) => {
+            format!("Colocation (prefix: {}, segments: {})", quoted(&it.prefix), it.segments)
         }
-        Audit::Operate(operate::Action::Compact(node)) => {
-            format!("Compact {{ node: {} }}", NodeId(*node))
-        }
-        Audit::Operate(operate::Action::RevokeLeases(leases)) => {
-            format!(
-                "RevokeLeases {{ count: {}, ids: {:?} }}",
-                leases.ids.len(),
-                leases.ids.get(..16).unwrap_or(&leases.ids)
-            )
-        }
-        Audit::Operate(operate::Action::BreakLock(it)) => format!("{it:?}"),
-        Audit::Operate(operate::Action::RateQuota(it)) => format!("{it:?}"),
-        Audit::Operate(operate::Action::SizeQuota(it)) => format!("{it:?}"),
-        Audit::Operate(operate::Action::RestorePrefix(it)) => format!("{it:?}"),
-        Audit::Operate(other) => format!("{other:?}"),
-        Audit::Colocate(rule) => format!("{rule:?}"),
-        Audit::Restore(partition) => format!("Restore {{ partition: {partition} }}"),
+        Audit::Restore(partition) => format!("Restore (partition: {partition})"),
     }
+}
+
+fn manage_text(action: &Action) -> String {
+    let changed = |name: &str, settings: &[Option<String>]| {
+        format!("{name} ({})", settings.iter().flatten().join(", "))
+    };
+    match action {
+        Action::Leave(it) => format!("Leave (node: {})", NodeId(it.node)),
+        Action::CancelLeave(it) => format!("CancelLeave (node: {})", NodeId(it.node)),
+        Action::Remove(it) => format!("Remove (node: {}, force: {})", NodeId(it.node), it.force),
+        Action::Transfer(it) => {
+            format!("Transfer (partition: {}, node: {})", it.partition, NodeId(it.node))
+        }
+        Action::Tune(it) => changed(
+            "Tune",
+            &[
+                setting("moves_per_node", it.moves_per_node),
+                setting("move_rate", it.move_rate),
+                setting("paused", it.paused),
+                setting("dead_node_timeout_ms", it.dead_node_timeout_ms),
+                setting("max_dead_milli", it.max_dead_milli),
+            ],
+        ),
+        Action::Rescale(it) => changed(
+            "Rescale",
+            &[
+                setting("replication_factor", it.replication_factor),
+                setting("auto_split", it.auto_split),
+                setting("split_size", it.split_size),
+            ],
+        ),
+        Action::Split(it) => format!("Split (partition: {})", it.partition),
+    }
+}
+
+fn access_text(change: AccessChange) -> String {
+    use AccessChange::*;
+    match change {
+        AddUser { user } => format!("AddUser (user: {user:?})"),
+        RemoveUser { user } => format!("RemoveUser (user: {user:?})"),
+        AddRole { role } => format!("AddRole (role: {role:?})"),
+        RemoveRole { role } => format!("RemoveRole (role: {role:?})"),
+        GrantRole { user, role } => format!("GrantRole (user: {user:?}, role: {role:?})"),
+        RevokeRole { user, role } => format!("RevokeRole (user: {user:?}, role: {role:?})"),
+        GrantPrefix { role, prefix, permission } => {
+            let prefix = quoted(&prefix);
+            format!("GrantPrefix (role: {role:?}, permission: {permission}, prefix: {prefix})")
+        }
+        RevokePrefix { role, prefix } => {
+            format!("RevokePrefix (role: {role:?}, prefix: {})", quoted(&prefix))
+        }
+        AddToken { user, id, .. } => format!("AddToken (user: {user:?}, id: {id:?})"),
+        RevokeToken { id } => format!("RevokeToken (id: {id:?})"),
+    }
+}
+
+fn operate_text(action: &operate::Action) -> String {
+    use operate::Action::*;
+    match action {
+        Compact(node) => format!("Compact (node: {})", NodeId(*node)),
+        Disconnect(client) => format!("Disconnect (client: {client:?})"),
+        RevokeLeases(it) => {
+            let ids = it.ids.iter().take(16).join(" ");
+            format!("RevokeLeases (count: {}, ids: {ids})", it.ids.len())
+        }
+        BreakLock(it) => format!("BreakLock (key: {}, token: {})", quoted(&it.key), it.token),
+        RateQuota(it) => {
+            format!("SetRateQuota (user: {:?}, per_second: {})", it.user, quota(it.per_second))
+        }
+        SizeQuota(it) => {
+            format!("SetSizeQuota (prefix: {}, bytes: {})", quoted(&it.prefix), quota(it.bytes))
+        }
+        RestorePrefix(it) => {
+            let (prefix, overwrite, dry_run) = (quoted(&it.prefix), it.overwrite, it.dry_run);
+            format!("RestorePrefix (prefix: {prefix}, overwrite: {overwrite}, dry_run: {dry_run})")
+        }
+        // Not audited.
+        Usage(_) | Sample(_) | Clients(_) | Leases(_) | LeaseKeys(_) | Locks(_) | Compaction(_)
+        | ListQuotas(_) | BackupDone(_) => "unknown".into(),
+    }
+}
+
+fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", bytes.escape_ascii())
+}
+
+fn setting(name: &str, value: Option<impl Display>) -> Option<String> {
+    value.map(|value| format!("{name}: {value}"))
+}
+
+fn quota(limit: Option<impl Display>) -> String {
+    limit.map_or_else(|| "unlimited".into(), |limit| limit.to_string())
 }
 
 /// Logs a denial. `suppressed` counts those that the rate limit left out before it.
@@ -106,13 +164,53 @@ pub(super) fn denied(from: Option<IpAddr>, operation: &str, error: &Error, suppr
 /// Removes what could be the secret of a token that was pasted in place of a name or id: 64 hexadecimal digits.
 fn without_secrets(text: &str) -> String {
     let words = text.split_inclusive(|c: char| !c.is_ascii_hexdigit());
-    words.map(|word| if word.len() >= 64 { "(redacted)" } else { word }).collect()
+    let parts = words.flat_map(|word| match word.len() {
+        // Keep the delimiter, which may be a closing quote or start an escape sequence.
+        64.. => ["(redacted)", word.trim_start_matches(|c: char| c.is_ascii_hexdigit())],
+        _ => [word, ""],
+    });
+    parts.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rpc::message::ChangeAccess;
+    use crate::rpc::message::{self, ChangeAccess};
+
+    #[test]
+    fn actions_are_logged_with_plain_values_and_escaped_text() {
+        use operate::Action::{BreakLock, Disconnect, RateQuota, RevokeLeases, SizeQuota};
+
+        let logged =
+            |audit: Audit<'_>| AdminAction::begin("root".into(), None, audit).action.clone();
+        let tune = message::Tune { move_rate: Some(0), paused: Some(true), ..Default::default() };
+        assert_eq!(logged(Audit::Manage(&Action::Tune(tune))), "Tune (move_rate: 0, paused: true)");
+        let grant = AccessChange::GrantRole { user: "a\"\n".into(), role: "ops".into() };
+        let grant = ChangeAccess { json: serde_json::to_vec(&grant).unwrap().into() };
+        assert_eq!(logged(Audit::Access(&grant)), r#"GrantRole (user: "a\"\n", role: "ops")"#);
+        for (action, expected) in [
+            (
+                RateQuota(message::SetRateQuota { user: "ada".into(), per_second: Some(100) }),
+                r#"SetRateQuota (user: "ada", per_second: 100)"#,
+            ),
+            (
+                SizeQuota(message::SetSizeQuota { prefix: "logs/".into(), bytes: None }),
+                r#"SetSizeQuota (prefix: "logs/", bytes: unlimited)"#,
+            ),
+            (
+                BreakLock(message::BreakLock { key: b"\xff\"\n".to_vec().into(), token: 7 }),
+                r#"BreakLock (key: "\xff\"\n", token: 7)"#,
+            ),
+            (
+                RevokeLeases(message::LeaseIds { ids: vec![4, 5] }),
+                "RevokeLeases (count: 2, ids: 4 5)",
+            ),
+            (Disconnect("a".repeat(64)), r#"Disconnect (client: "(redacted)")"#),
+            (Disconnect("a".repeat(64) + "\""), r#"Disconnect (client: "(redacted)\"")"#),
+        ] {
+            assert_eq!(logged(Audit::Operate(&action)), expected);
+        }
+    }
 
     #[test]
     fn a_pasted_token_is_not_logged() {

@@ -1,9 +1,9 @@
 //! Decides whether a caller may make a request. `Handlers` calls it for every request, from links and gRPC alike.
 //!
-//! `rpc::operation` says which permission a request needs.
+//! `rpc::operation` defines which permission a request needs.
 //! The node that a user contacts makes the decision, and other nodes trust what it forwards.
 
-use crate::client::behind;
+use crate::client::prefix_end;
 use crate::metadata::{Rights, State};
 use crate::node::admin::access;
 use crate::node::context::ClusterView;
@@ -15,7 +15,7 @@ use crate::types::access::{BACKUP_ROLE, Permission, Principal, ROOT_USER};
 use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
 
-/// Checks a request, and moves it into its user's own retry session.
+/// Authorizes a request, and scopes its session id to the user.
 pub(super) fn authorize(
     cluster: &ClusterView,
     principal: &Principal,
@@ -41,28 +41,23 @@ pub(super) fn authorize(
 }
 
 fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
-    let covered = |wanted, key: &[u8]| match rights
-        .prefixes(wanted)
-        .any(|prefix| key.starts_with(prefix))
-    {
+    let require = |allowed: bool, message: &str| match allowed {
         true => Ok(()),
-        // Without the key, which may be a secret: denials are logged.
-        false => Err(Error::new(
-            Kind::PermissionDenied,
-            format!(
-                "no {wanted} permission on the key; an administrator can add it with `distkv role grant`"
-            ),
-        )),
+        false => Err(Error::new(Kind::PermissionDenied, message)),
     };
-    let readable = |start: &[u8], end: Option<&[u8]>| match rights
-        .prefixes(Permission::Read)
-        .any(|prefix| contains(prefix, start, end))
-    {
-        true => Ok(()),
-        false => Err(Error::new(
-            Kind::PermissionDenied,
-            "no read permission on the whole range; scan within one granted prefix",
-        )),
+    let covered = |wanted, key: &[u8]| {
+        if rights.prefixes(wanted).any(|prefix| key.starts_with(prefix)) {
+            return Ok(());
+        }
+        // Omit the key: it may be secret, and denials are logged.
+        let message = format!(
+            "no {wanted} permission on the key; an administrator can add it with `distkv role grant`"
+        );
+        Err(Error::new(Kind::PermissionDenied, message))
+    };
+    let readable = |start: &[u8], end: Option<&[u8]>| {
+        let allowed = rights.prefixes(Permission::Read).any(|prefix| contains(prefix, start, end));
+        require(allowed, "no read permission on the whole range; scan within one granted prefix")
     };
     let transaction = |commit: &Commit| {
         convert::part_of(commit)?.accesses().try_for_each(|access| match access {
@@ -74,17 +69,13 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
     let both = |key| covered(Permission::Read, key).and_then(|()| covered(Permission::Write, key));
     match needs {
         Needs::Node | Needs::Member | Needs::NodeAudited(_) => Err(node_only()),
-        Needs::Admin | Needs::AdminAudited(_) => match rights.is_admin() {
-            true => Ok(()),
-            false => Err(Error::new(Kind::PermissionDenied, "this request needs the admin role")),
-        },
-        Needs::Backup | Needs::BackupAudited(_) => match rights.may_back_up() {
-            true => Ok(()),
-            false => Err(Error::new(
-                Kind::PermissionDenied,
-                format!("a backup needs the role admin or {BACKUP_ROLE}"),
-            )),
-        },
+        Needs::Admin | Needs::AdminAudited(_) => {
+            require(rights.is_admin(), "this request needs the admin role")
+        }
+        Needs::Backup | Needs::BackupAudited(_) => require(
+            rights.may_back_up(),
+            &format!("a backup needs the role admin or {BACKUP_ROLE}"),
+        ),
         Needs::User => Ok(()),
         Needs::Read(keys, scans) => {
             keys.iter().try_for_each(|key| covered(Permission::Read, key))?;
@@ -117,10 +108,10 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
 
 /// Whether every key from `start` up to `end` has the prefix.
 pub(super) fn contains(prefix: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
-    start >= prefix && behind(prefix).is_none_or(|limit| end.is_some_and(|end| end <= &*limit))
+    start >= prefix && prefix_end(prefix).is_none_or(|limit| end.is_some_and(|end| end <= &*limit))
 }
 
-/// The refusal of a request that only nodes may make.
+/// The error for a request that only nodes may make.
 pub(super) fn node_only() -> Error {
     Error::new(Kind::PermissionDenied, "this request needs a node certificate")
 }
@@ -147,7 +138,7 @@ mod tests {
             bytes.iter().flat_map(|&a| bytes.map(|b| vec![a, b]).into_iter().chain([vec![a]])),
         );
         for prefix in &keys {
-            assert!(contains(prefix, prefix, behind(prefix).as_deref()));
+            assert!(contains(prefix, prefix, prefix_end(prefix).as_deref()));
             for start in &keys {
                 for end in keys.iter().map(|end| Some(end.as_slice())).chain([None]) {
                     let mut inside = keys

@@ -22,7 +22,7 @@ use super::ping::pong;
 use super::raft_messages::{confirm, replicate};
 use super::read_reservations::ReadReservations;
 use super::routes::routes;
-use super::{backup, key_groups, kv, operator};
+use super::{backup, forwarding, key_groups, kv, operator};
 use crate::metadata::Change;
 use crate::node::admin;
 use crate::node::admin::{access, checks, upgrade};
@@ -38,13 +38,13 @@ use crate::types::level;
 use crate::types::log_limit::LogLimit;
 use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, Result};
 
-/// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
+/// The node's request handler. Returns `Unavailable` before startup and after shutdown.
 pub(crate) struct Handlers {
     core: RwLock<Option<Arc<Core>>>,
     in_flight: Budget,
     reservations: ReadReservations,
-    serves: watch::Sender<bool>,
-    serves_some: watch::Sender<bool>,
+    readiness: watch::Sender<bool>,
+    availability: watch::Sender<bool>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
     stopped: OnceLock<Option<Departure>>,
     metrics: Metrics,
@@ -58,9 +58,9 @@ pub(crate) struct Handlers {
 }
 
 impl Handlers {
-    /// Handlers of a node that has not started, for requests of so many bytes at once.
+    /// Creates the handlers of a node that has not started. `inflight_bytes` limits the memory of concurrent requests.
     pub(crate) fn new(inflight_bytes: usize) -> Result<Handlers> {
-        let serves = watch::Sender::new(false);
+        let readiness = watch::Sender::new(false);
         Ok(Handlers {
             metrics: Metrics::new()?,
             created: Instant::now(),
@@ -71,36 +71,36 @@ impl Handlers {
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
             reservations: ReadReservations::default(),
-            serves,
-            serves_some: watch::Sender::new(false),
+            readiness,
+            availability: watch::Sender::new(false),
             stopped: OnceLock::new(),
         })
     }
 
-    /// From now on requests go to this node.
+    /// Starts dispatching requests to `core`.
     pub(crate) fn open(&self, core: Arc<Core>) {
         *self.core.write() = Some(core);
     }
 
-    /// Sets what health checks are told. A closed node stays unready.
+    /// Sets the results of the health probes. A closed node stays unready.
     pub(crate) fn set_ready(&self, ready: bool, can_serve: bool) {
         let core = self.core.read();
-        for (probe, passes) in [(&self.serves, ready), (&self.serves_some, can_serve)] {
+        for (probe, passes) in [(&self.readiness, ready), (&self.availability, can_serve)] {
             let passes = passes && core.is_some();
-            probe.send_if_modified(|told| std::mem::replace(told, passes) != passes);
+            probe.send_if_modified(|current| std::mem::replace(current, passes) != passes);
         }
     }
 
-    /// From now on nothing is answered.
+    /// Rejects all further requests.
     pub(crate) fn close(&self) {
         self.stopped.get_or_init(|| None);
         *self.core.write() = None;
-        self.serves.send_replace(false);
-        self.serves_some.send_replace(false);
+        self.readiness.send_replace(false);
+        self.availability.send_replace(false);
     }
 
-    /// Closes the handlers, and gives `departure` as the cause in later refusals.
-    pub(crate) fn depart(&self, departure: Departure) {
+    /// Closes the handlers, and reports `departure` as the cause in later errors.
+    pub(crate) fn close_with_cause(&self, departure: Departure) {
         self.stopped.get_or_init(|| Some(departure));
         self.close();
     }
@@ -119,17 +119,17 @@ impl Handlers {
         }
     }
 
-    /// Whether the node is ready, now and as it changes.
-    pub(crate) fn serves(&self) -> watch::Receiver<bool> {
-        self.serves.subscribe()
+    /// Subscribes to the node's readiness.
+    pub(crate) fn readiness(&self) -> watch::Receiver<bool> {
+        self.readiness.subscribe()
     }
 
-    /// Whether some partition serves through the node, now and as it changes.
-    pub(crate) fn serves_some(&self) -> watch::Receiver<bool> {
-        self.serves_some.subscribe()
+    /// Subscribes to whether any partition is available through the node.
+    pub(crate) fn availability(&self) -> watch::Receiver<bool> {
+        self.availability.subscribe()
     }
 
-    /// The running node, if it allows the request.
+    /// Authorizes a request and returns the running node.
     pub(super) fn authorize(
         &self,
         origin: &Origin,
@@ -137,12 +137,12 @@ impl Handlers {
     ) -> Result<Arc<Core>> {
         let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
         authorize(&core.cluster, &origin.principal, request)
-            .map_err(|error| self.refuse(origin.ip, describe(request).name.text, error))?;
+            .map_err(|error| self.record_denial(origin.ip, describe(request).name.text, error))?;
         Ok(core)
     }
 
     /// Counts and logs an error if it is a denial.
-    fn refuse(&self, from: Option<IpAddr>, operation: &str, error: Error) -> Error {
+    fn record_denial(&self, from: Option<IpAddr>, operation: &str, error: Error) -> Error {
         if error.kind().is_denial() {
             self.metrics.count_denial(error.kind());
             let limit = if error.kind() == Kind::Unauthenticated {
@@ -176,7 +176,7 @@ impl Handlers {
         }
         Ok(match (request, level) {
             (request::Body::Execute(execute), _) => {
-                let room = self.in_flight.take_for(Owner(execute.owner), weight(&execute))?;
+                let permit = self.in_flight.take_for(Owner(execute.owner), weight(&execute))?;
                 // Timed in place, which saves an allocation on the hot path.
                 let (timer, poller) =
                     (timer.take(), (priority == Priority::Poll).then(|| caller.clone()));
@@ -185,7 +185,7 @@ impl Handlers {
                         Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
                         None => timeout,
                     };
-                    let executed = kv::run(&core.service, execute, room, timeout).await;
+                    let executed = kv::run(&core.service, execute, permit, timeout).await;
                     if let Some(timer) = timer {
                         timer.finish(executed.as_ref().err().map(Error::kind));
                     }
@@ -228,7 +228,7 @@ impl Handler for Handlers {
                 *core.counters.last_quota_refusal.lock() = Some(tokio::time::Instant::now());
                 return failed(error);
             }
-            core.sampler.record(origin, execute, &core.seam);
+            core.sampler.record(origin, execute, &core.env);
             execute.owner = origin.owner.0;
             if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
                 self.reservations.restrict(&core.cluster, origin, reserve);
@@ -248,12 +248,12 @@ impl Handler for Handlers {
             }
             _ => None,
         };
-        // A poll may wait for longer than its user keeps the permission.
+        // The permission may be revoked while a poll waits.
         let recheck = (description.priority == Priority::Poll && !origin.principal.may_be_node())
             .then(|| (core.clone(), origin.principal.clone(), request.clone()));
         let mut answer = self
             .dispatch(core, &mut timer, caller, request, timeout)
-            .unwrap_or_else(|error| failed(self.refuse(origin.ip, operation, error)));
+            .unwrap_or_else(|error| failed(self.record_denial(origin.ip, operation, error)));
         if let Some((core, principal, mut request)) = recheck {
             answer = answer
                 .map(move |reply| authorize(&core.cluster, &principal, &mut request).and(reply))
@@ -276,7 +276,7 @@ impl Handler for Handlers {
             // Nodes connect to each other before they serve.
             if !principal.may_be_node() {
                 let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
-                // A known user is let in even by an unconfirmed policy, so that its requests can wait for the confirmation.
+                // Accept a known user even if the policy is unconfirmed, so that its requests can wait for that.
                 if core.cluster.state().policy.rights(&principal).is_err() {
                     authorize(&core.cluster, &principal, &mut message::Route {}.into())?;
                 }
@@ -285,7 +285,7 @@ impl Handler for Handlers {
             let owner = user.as_deref().map_or(Owner::NONE, Owner::user);
             Ok(Origin { principal, ip, owner, user, connection: None })
         });
-        known.map_err(|error| self.refuse(ip, "connect", error))
+        known.map_err(|error| self.record_denial(ip, "connect", error))
     }
 
     fn time(&self) -> Option<ClusterTime> {
@@ -304,11 +304,11 @@ impl Handler for Handlers {
         timeout: Duration,
     ) -> Result<Answer> {
         if !caller.origin.principal.may_be_node() {
-            return Err(self.refuse(caller.origin.ip, "relay", node_only()));
+            return Err(self.record_denial(caller.origin.ip, "relay", node_only()));
         }
         let no_route = || Error::new(Kind::Unavailable, "no route to the node").with("node", to);
         let core = self.core.read().clone().ok_or_else(no_route)?;
-        // The destination takes this node for the caller, so the caller is checked here.
+        // The destination sees this node as the caller, so the caller is checked here.
         check_member(core.cluster.id, &core.cluster.state().removed, caller)
             .map_err(|error| no_route().because(error))?;
         let peer = core.cluster.pool.node(to);
@@ -316,7 +316,7 @@ impl Handler for Handlers {
         if !peer.connected() {
             return Err(no_route());
         }
-        Ok(Box::pin(peer.call(request, timeout).map_err(kv::ending)))
+        Ok(Box::pin(peer.call(request, timeout).map_err(forwarding::closed_to_unavailable)))
     }
 }
 
@@ -326,19 +326,19 @@ impl Monitored for Handlers {
     }
 
     fn is_ready(&self) -> bool {
-        *self.serves.borrow()
+        *self.readiness.borrow()
     }
 
     fn can_serve(&self) -> bool {
-        *self.serves_some.borrow()
+        *self.availability.borrow()
     }
 
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {
         let (metrics, core, ready) =
             (self.metrics.clone(), self.core.read().clone(), self.is_ready());
-        let render = move |turn| {
+        let render = move |guard| {
             blocking(move || {
-                let _turn = turn;
+                let _guard = guard;
                 metrics.render(core.as_deref(), ready)
             })
         };
@@ -371,63 +371,63 @@ fn serve(
         | request::Body::RevokeReadLease(_)
         | request::Body::HandOver(_) => replicate(&core.cluster, &core.host, &core.disk, request)?,
         request::Body::Execute(_) => return Err(Error::internal("the operation was not routed")),
-        request::Body::Backup(asked) => Box::pin(async move {
-            backup::serve(&core.service, &core.backups, asked, timeout).await.map(Into::into)
-        }),
-        request::Body::Colocate(asked) => Box::pin(async move {
-            key_groups::request::serve(&core.service, asked, timeout).await.map(Into::into)
-        }),
-        request::Body::Operate(asked) => {
-            Box::pin(async move { operator::serve(&core, asked, timeout).await.map(Into::into) })
-        }
-        request::Body::Route(_) => now(reply::Body::Routes(routes(&core.cluster, &core.host)?)),
-        request::Body::Describe(asked) => Box::pin(async move {
-            admin::describe(&core.cluster, &core.host, &core.disk, asked)
-                .await
-                .map(reply::Body::Described)
-        }),
-        request::Body::Plan(asked) => Box::pin(async move {
-            admin::plan(&core.cluster, &core.host, &core.disk, asked)
-                .await
-                .map(reply::Body::Planned)
-        }),
-        request::Body::Manage(asked) => Box::pin(async move {
-            admin::manage(&core.cluster, asked, timeout).await.map(reply::Body::Managed)
-        }),
-        request::Body::Check(asked) => Box::pin(async move {
-            checks::check(&core, asked.without.map(NodeId), timeout).await.map(Into::into)
-        }),
-        request::Body::Upgrade(asked) => Box::pin(async move {
-            upgrade::run(&core.cluster, &core.disk, asked.finalize, timeout).await.map(Into::into)
-        }),
-        request::Body::ChangeAccess(asked) => {
-            Box::pin(
-                async move { access::change(&core.cluster, asked, timeout).await.map(Into::into) },
+        request::Body::Backup(args) => {
+            async_reply(
+                async move { backup::serve(&core.service, &core.backups, args, timeout).await },
             )
         }
+        request::Body::Colocate(args) => {
+            async_reply(
+                async move { key_groups::request::serve(&core.service, args, timeout).await },
+            )
+        }
+        request::Body::Operate(args) => {
+            async_reply(async move { operator::serve(&core, args, timeout).await })
+        }
+        request::Body::Route(_) => ready_reply(routes(&core.cluster, &core.host)?.into()),
+        request::Body::Describe(args) => async_reply(async move {
+            admin::describe(&core.cluster, &core.host, &core.disk, args).await
+        }),
+        request::Body::Plan(args) => {
+            async_reply(
+                async move { admin::plan(&core.cluster, &core.host, &core.disk, args).await },
+            )
+        }
+        request::Body::Manage(args) => {
+            async_reply(async move { admin::manage(&core.cluster, args, timeout).await })
+        }
+        request::Body::Check(args) => {
+            async_reply(
+                async move { checks::check(&core, args.without.map(NodeId), timeout).await },
+            )
+        }
+        request::Body::Upgrade(args) => async_reply(async move {
+            upgrade::run(&core.cluster, &core.disk, args.finalize, timeout).await
+        }),
+        request::Body::ChangeAccess(args) => {
+            async_reply(async move { access::change(&core.cluster, args, timeout).await })
+        }
         request::Body::ListAccess(_) => {
-            Box::pin(async move { access::list(&core.cluster).await.map(Into::into) })
+            async_reply(async move { access::list(&core.cluster).await })
         }
         request::Body::SyncAccess(_) => Box::pin(async move {
             access::sync(&core.cluster).await.map(|()| message::AccessSynced {}.into())
         }),
-        request::Body::PrepareLevel(asked) => Box::pin(async move {
-            upgrade::prepare(&core.disk, level::known(asked.level)?).await?;
+        request::Body::PrepareLevel(args) => Box::pin(async move {
+            upgrade::prepare(&core.disk, level::known(args.level)?).await?;
             Ok(message::LevelPrepared {}.into())
         }),
-        request::Body::Confirm(asked) => now(confirm(&core.host, &asked).into()),
-        request::Body::Quiesce(question) => {
-            now(reply::Body::Quiesced(quiescence::answer(&core.host, &question)))
+        request::Body::Confirm(args) => ready_reply(confirm(&core.host, &args).into()),
+        request::Body::Quiesce(args) => {
+            ready_reply(reply::Body::Quiesced(quiescence::handle_request(&core.host, &args)))
         }
         request::Body::Ping(ping) if ping.links => {
             let pong = pong(&core, requests, caller, &ping);
-            Box::pin(async move { Ok(checks::tested(&core, pong).await.into()) })
+            Box::pin(async move { Ok(checks::with_probe_results(&core, pong).await.into()) })
         }
-        request::Body::Ping(ping) => now(pong(&core, requests, caller, &ping).into()),
+        request::Body::Ping(ping) => ready_reply(pong(&core, requests, caller, &ping).into()),
         request::Body::Join(join) => {
-            Box::pin(
-                async move { admit(&core.cluster, join, timeout).await.map(reply::Body::Joined) },
-            )
+            async_reply(async move { admit(&core.cluster, join, timeout).await })
         }
         request::Body::Propose(propose) => Box::pin(async move {
             let change = Change::decode(&propose.command)?;
@@ -437,16 +437,22 @@ fn serve(
     })
 }
 
-fn now(reply: reply::Body) -> Answer {
+fn async_reply<T: Into<reply::Body> + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Answer {
+    Box::pin(work.map_ok(T::into))
+}
+
+fn ready_reply(reply: reply::Body) -> Answer {
     Box::pin(std::future::ready(Ok(reply)))
 }
 
-/// Checks that a node of this cluster asks, and no client; nor one that was removed, which may not know it
-/// yet. A node that has joined since its link was made named no cluster then.
+/// Rejects clients, nodes of other clusters and removed nodes, which may be unaware of their removal. A link opened
+/// before its node joined carries no cluster id.
 fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller) -> Result<()> {
-    let here = caller.cluster.is_none_or(|theirs| theirs == cluster);
+    let same_cluster = caller.cluster.is_none_or(|theirs| theirs == cluster);
     match caller.node {
-        Some(node) if here && !removed.contains(&node) => Ok(()),
+        Some(node) if same_cluster && !removed.contains(&node) => Ok(()),
         _ => Err(Error::new(
             Kind::PermissionDenied,
             "only members of the cluster may send this request",

@@ -4,12 +4,12 @@ use super::*;
 use crate::node::Node;
 use crate::rpc::{Identity, Pool};
 use crate::types::config::NodeConfig;
-use crate::types::{Clock, Entropy, Limits, Seam};
+use crate::types::{Clock, Entropy, Environment, Limits};
 
 #[derive(Debug)]
-struct Real(Instant);
+struct TestSource(Instant);
 
-impl Clock for Real {
+impl Clock for TestSource {
     fn monotonic(&self) -> Duration {
         self.0.elapsed()
     }
@@ -19,34 +19,41 @@ impl Clock for Real {
     }
 }
 
-impl Entropy for Real {
+impl Entropy for TestSource {
     fn next_u64(&self) -> u64 {
         rand::random()
     }
 }
 
-pub(crate) fn seam() -> Seam {
-    Seam { clock: Arc::new(Real(Instant::now())), entropy: Arc::new(Real(Instant::now())) }
+pub(crate) fn test_env() -> Environment {
+    let source = Arc::new(TestSource(Instant::now()));
+    Environment { clock: source.clone(), entropy: source }
+}
+
+/// Starts an in-memory node on a free loopback port.
+pub(crate) async fn start_node(partitions: u16, join: &[&str]) -> Node {
+    let join = join.iter().map(ToString::to_string).collect();
+    let mut config = NodeConfig { join, ..NodeConfig::default() };
+    config.founding.partitions = Some(partitions);
+    Node::start(config, test_env()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_between_replicas_are_taken_from_members_only() {
-    let mut config = NodeConfig { listen: "127.0.0.1:0".into(), ..NodeConfig::default() };
-    config.founding.partitions = Some(1);
-    let node = Node::start(config, seam()).await.unwrap();
-    let ask = request::Body::AskVote(message::AskVote { to: 77, ..message::AskVote::default() });
+async fn raft_messages_are_accepted_only_from_members() {
+    let node = start_node(1, &[]).await;
+    let vote = request::Body::AskVote(message::AskVote { to: 77, ..message::AskVote::default() });
     let change = request::Body::Propose(message::Propose::default());
     let member = Identity {
         node: Some(NodeId(9)),
         cluster: Some(node.cluster()),
         address: "127.0.0.1:9".into(),
     };
-    let newcomer = Identity { cluster: None, ..member.clone() };
-    for (identity, allowed) in [(Identity::default(), false), (member, true), (newcomer, true)] {
-        let pool = Pool::new(identity.clone(), None, &Limits::default(), seam());
+    let joining = Identity { cluster: None, ..member.clone() };
+    for (identity, allowed) in [(Identity::default(), false), (member, true), (joining, true)] {
+        let pool = Pool::new(identity.clone(), None, &Limits::default(), test_env());
         let peer = pool.address_peer(node.address());
-        for request in [ask.clone(), change.clone()] {
-            // Neither makes sense: there is no such replica and no such change.
+        for request in [vote.clone(), change.clone()] {
+            // Both requests are invalid: the replica and the change do not exist.
             let kind = peer.call(request, Duration::from_secs(10)).await.unwrap_err().kind();
             assert_eq!(kind != Kind::PermissionDenied, allowed, "{identity:?}: {kind}");
         }
@@ -56,15 +63,16 @@ async fn messages_between_replicas_are_taken_from_members_only() {
 }
 
 #[test]
-fn a_member_of_another_cluster_is_no_member_and_one_that_was_removed_neither() {
+fn foreign_and_removed_nodes_are_not_members() {
     let caller = |cluster| Caller { node: Some(NodeId(9)), cluster, ..Caller::default() };
-    let (here, there) = (caller(Some(ClusterId(1))), caller(Some(ClusterId(2))));
-    let (nobody, it) = (BTreeSet::new(), BTreeSet::from([NodeId(9)]));
-    check_member(ClusterId(1), &nobody, &here).unwrap();
-    check_member(ClusterId(1), &nobody, &caller(None)).unwrap();
-    for refused in
-        [check_member(ClusterId(1), &nobody, &there), check_member(ClusterId(1), &it, &here)]
-    {
+    let (member, foreign) = (caller(Some(ClusterId(1))), caller(Some(ClusterId(2))));
+    let (none_removed, removed) = (BTreeSet::new(), BTreeSet::from([NodeId(9)]));
+    check_member(ClusterId(1), &none_removed, &member).unwrap();
+    check_member(ClusterId(1), &none_removed, &caller(None)).unwrap();
+    for refused in [
+        check_member(ClusterId(1), &none_removed, &foreign),
+        check_member(ClusterId(1), &removed, &member),
+    ] {
         assert_eq!(refused.unwrap_err().kind(), Kind::PermissionDenied);
     }
 }
@@ -85,7 +93,7 @@ async fn a_node_that_is_not_serving_gives_the_cause() {
     let failed = Departure::Damaged("bad checksum".into());
     for (departure, cause) in [(Departure::Removed, "removed"), (failed, "failed: bad checksum")] {
         let handlers = Handlers::new(1).unwrap();
-        handlers.depart(departure);
+        handlers.close_with_cause(departure);
         check(&handlers, cause).await;
         handlers.close();
         check(&handlers, cause).await;

@@ -12,30 +12,31 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::dispatch::Handlers;
-use super::response_quota::Meter;
+use super::response_quota::ResponseQuota;
 use super::typed_status;
-use crate::client::{Attempt, Client, Found, Keep, Pair, Query, Scan, WatchLimits, Way, key_range};
+use crate::client::{
+    Attempt, Client, Found, Keep, Pair, Query, RoutingMode, Scan, WatchLimits, key_range,
+};
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::expiry::TtlOptions;
 use crate::types::transaction::Part;
 use crate::types::{
-    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Owner, Result,
-    Room, Seam, SessionId, limits,
+    Budget, Change, Consistency, Environment, Error, Freshness, Kind, Limits, MemoryPermit,
+    Mutation, Outcome, Owner, Result, SessionId, limits,
 };
 
-/// The most that the values of one answer may take, in bytes.
+/// Maximum total size of the values in one response.
 pub(super) const VALUES_BYTES: usize = limits::BATCH_BYTES;
-/// Scans that are open at once.
-const SCANS: usize = 64;
-/// Clients that are kept for users.
-const USERS: usize = 1024;
-/// How long a scan waits for its reader to take a page.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_OPEN_SCANS: usize = 64;
+/// Maximum cached per-user clients.
+const MAX_USER_CLIENTS: usize = 1024;
+/// How long a scan waits for the caller to read a page.
+const SCAN_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Answers plain calls.
-pub(crate) struct Front {
+/// Serves the public RPCs.
+pub(crate) struct Gateway {
     /// For callers without restrictions.
     client: Client,
     /// Puts are batched per user, because a batch is authorized as a whole.
@@ -48,60 +49,71 @@ pub(crate) struct Front {
     serves: watch::Receiver<bool>,
 }
 
-impl Front {
-    /// A front over the node whose handler that is.
-    pub(crate) fn new(
-        handler: Arc<Handlers>,
-        limits: Limits,
-        seam: Seam,
-        serves: watch::Receiver<bool>,
-    ) -> Front {
+impl Gateway {
+    pub(crate) fn new(handler: Arc<Handlers>, limits: Limits, env: Environment) -> Gateway {
+        let serves = handler.readiness();
         let budget = Budget::new(limits.inflight_bytes);
-        let (scans, watches) = (Budget::new(SCANS), WatchLimits::new(budget.clone()));
+        let (scans, watches) = (Budget::new(MAX_OPEN_SCANS), WatchLimits::new(budget.clone()));
         let origin = Origin { owner: Owner::GATEWAY, ..Origin::LOCAL };
-        let client = Client::new(Way::Here(local(handler.clone(), &origin)), limits, seam);
-        Front { client, users: Mutex::default(), handler, budget, scans, watches, serves }
+        let client = Client::new(RoutingMode::Here(local(handler.clone(), &origin)), limits, env);
+        Gateway { client, users: Mutex::default(), handler, budget, scans, watches, serves }
     }
 
-    /// The client for one read, whose answers take room; of values there may be so much.
-    pub(super) fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
-        let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
-        (self.client.sharing_by(Way::Here(local(meter.clone(), &call.origin))), meter)
+    /// A client for one read, whose responses are charged to the call's memory permit. `max_bytes` limits the values.
+    pub(super) fn client_with_quota(
+        &self,
+        call: &Call,
+        max_bytes: usize,
+    ) -> (Client, Arc<ResponseQuota>) {
+        let quota =
+            Arc::new(ResponseQuota::new(self.handler.clone(), call.room.clone(), max_bytes));
+        let routing = RoutingMode::Here(local(quota.clone(), &call.origin));
+        (self.client.with_routing_shared(routing), quota)
     }
 
     /// The client that writes on a caller's behalf.
     pub(super) fn writer(&self, origin: &Origin) -> Client {
+        let routing = || RoutingMode::Here(local(self.handler.clone(), origin));
         if origin.principal.may_be_node() {
-            return self.client.sharing_by(Way::Here(local(self.handler.clone(), origin)));
+            return self.client.with_routing_shared(routing());
         }
         let mut users = self.users.lock();
-        if users.len() >= USERS {
+        if users.len() >= MAX_USER_CLIENTS {
             users.clear();
         }
-        let way = || Way::Here(local(self.handler.clone(), origin));
         let shared = Origin { connection: None, ..origin.clone() };
-        users.entry(shared).or_insert_with(|| self.client.by(way())).sharing_by(way())
+        let client = users.entry(shared).or_insert_with(|| self.client.with_routing(routing()));
+        client.with_routing_shared(routing())
     }
 
-    fn admit_scan(&self, call: &Call) -> Result<Room> {
+    /// Serves a call with the caller's client.
+    pub(super) fn with_client<T, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        call: Call,
+        work: impl FnOnce(Client, Call) -> F,
+    ) -> Reply<T> {
+        work(self.writer(&call.origin), call).boxed()
+    }
+
+    fn admit_scan(&self, call: &Call) -> Result<MemoryPermit> {
         self.scans.take_for(call.origin.owner, 1).map_err(|_| {
             self.handler.count_rejection();
             Error::new(Kind::Overloaded, "too many scans are open; close some or retry later")
-                .with("limit", SCANS)
+                .with("limit", MAX_OPEN_SCANS)
         })
     }
 
-    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
+    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<OpenScan> {
         let query = query(request, call.left())?;
-        let place = self.admit_scan(call)?;
-        let (client, meter) = self.metered(call, usize::MAX);
-        let asked = query.freshness.consistency;
+        let slot = self.admit_scan(call)?;
+        let (client, quota) = self.client_with_quota(call, usize::MAX);
+        let requested = query.freshness.consistency;
         let range = message::Scan {
             start: query.start.clone(),
             end: query.end.clone(),
             ..message::Scan::default()
         };
-        Ok(Opened { range, scan: Scan::new(client, query), meter, asked, _place: place })
+        Ok(OpenScan { range, scan: Scan::new(client, query), quota, requested, _slot: slot })
     }
 }
 
@@ -110,56 +122,57 @@ fn local(handler: Arc<dyn Handler>, origin: &Origin) -> Peer {
     Peer::local(handler, Arc::new(Caller { origin: origin.clone(), ..Caller::default() }))
 }
 
-/// A scan with what it takes of the node.
-struct Opened {
+/// An open scan and the resources that it holds.
+struct OpenScan {
     range: message::Scan,
     scan: Scan,
-    meter: Arc<Meter>,
-    asked: Consistency,
-    _place: Room,
+    quota: Arc<ResponseQuota>,
+    requested: Consistency,
+    _slot: MemoryPermit,
 }
 
-impl Opened {
-    /// The next page; none at the end.
+impl OpenScan {
+    /// The next page; `None` at the end.
     async fn next(&mut self) -> Result<Option<message::ScanResponse>> {
         let pairs = self.scan.next().await?;
         if pairs.is_empty() {
             return Ok(None);
         }
-        let let_go = pairs.iter().chain(self.scan.forgotten());
-        let bytes: usize = let_go.map(|pair| Meter::pair(&pair.key, &pair.value)).sum();
+        let released = pairs.iter().chain(self.scan.discarded());
+        let bytes: usize =
+            released.map(|pair| ResponseQuota::pair_bytes(&pair.key, &pair.value)).sum();
         let pairs = pairs.into_iter().map(|Pair { key, value, revision }| message::ScanPair {
             key,
             value,
             revision,
         });
-        let consistency = number(self.scan.consistency().unwrap_or(self.asked));
+        let consistency = consistency_number(self.scan.consistency().unwrap_or(self.requested));
         let page = message::ScanResponse { pairs: pairs.collect(), consistency };
-        // What it takes from here on goes with it, until it is sent.
-        drop(self.meter.room().split(bytes.saturating_sub(convert::sent_bytes(&page))));
+        // The page stays charged until it is sent. Release the rest.
+        drop(self.quota.permit().split(bytes.saturating_sub(convert::sent_bytes(&page))));
         Ok(Some(page))
     }
 }
 
-/// Hands on what comes, until the deadline if there is one, or until its reader takes nothing for so long. Whatever
-/// `pages` holds is gone then, be the reader there or not.
-fn hand<T: Send + 'static>(
+/// Reads `pages` ahead in a task, until `deadline` or until the consumer has been idle for `idle_timeout`. `pages` is
+/// then dropped, even if the consumer never polls again.
+fn read_ahead<T: Send + 'static>(
     pages: impl Stream<Item = Result<T>> + Send + 'static,
     deadline: Option<Instant>,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> BoxStream<'static, Result<T>> {
     let (sender, receiver) = mpsc::channel(1);
     let mut task = JoinSet::new();
     task.spawn(async move {
-        let all = all(pages, sender.clone(), patience);
+        let send_pages = send_pages(pages, sender.clone(), idle_timeout);
         let ended = match deadline {
-            None => all.await,
-            Some(deadline) => tokio::time::timeout_at(deadline, all)
+            None => send_pages.await,
+            Some(deadline) => tokio::time::timeout_at(deadline, send_pages)
                 .await
                 .unwrap_or_else(|_| Err(Error::new(Kind::Timeout, "the scan timed out"))),
         };
         if let Err(error) = ended {
-            // A reader who has gone needs no reason.
+            // The consumer may be gone.
             drop(sender.send(Err(error)).await);
         }
     });
@@ -170,14 +183,14 @@ fn hand<T: Send + 'static>(
     stream::unfold((receiver, task), read).boxed()
 }
 
-async fn all<T>(
+async fn send_pages<T>(
     pages: impl Stream<Item = Result<T>>,
     sender: mpsc::Sender<Result<T>>,
-    patience: Duration,
+    idle_timeout: Duration,
 ) -> Result<()> {
     let mut pages = std::pin::pin!(pages);
     while let Some(page) = pages.next().await {
-        match tokio::time::timeout(patience, sender.send(page)).await {
+        match tokio::time::timeout(idle_timeout, sender.send(page)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => break,
             Err(_) => {
@@ -185,7 +198,7 @@ async fn all<T>(
                     Kind::Timeout,
                     "timed out waiting for the client to read scan results",
                 )
-                .with("waited_ms", patience.as_millis()));
+                .with("waited_ms", idle_timeout.as_millis()));
             }
         }
     }
@@ -193,17 +206,17 @@ async fn all<T>(
 }
 
 fn freshness(consistency: i32, nearest: bool) -> Result<Freshness> {
-    let number = u32::try_from(consistency).unwrap_or(u32::MAX);
-    Ok(Freshness { consistency: Consistency::from_number(number)?, nearest })
+    let consistency_number = u32::try_from(consistency).unwrap_or(u32::MAX);
+    Ok(Freshness { consistency: Consistency::from_number(consistency_number)?, nearest })
 }
 
-fn number(consistency: Consistency) -> i32 {
+fn consistency_number(consistency: Consistency) -> i32 {
     i32::try_from(consistency.number()).unwrap_or_default()
 }
 
 fn entry(found: Found) -> Option<message::Entry> {
     let (value, revision) = found.value?;
-    Some(message::Entry { value, revision, consistency: number(found.consistency) })
+    Some(message::Entry { value, revision, consistency: consistency_number(found.consistency) })
 }
 
 fn problem(error: &Error) -> message::Problem {
@@ -244,13 +257,13 @@ pub(super) fn attempt(attempt: message::Attempt) -> Attempt {
     }
 }
 
-impl rpc::Front for Front {
+impl rpc::Gateway for Gateway {
     fn serves(&self) -> watch::Receiver<bool> {
         self.serves.clone()
     }
 
     fn serves_some(&self) -> watch::Receiver<bool> {
-        self.handler.serves_some()
+        self.handler.availability()
     }
 
     fn budget(&self) -> Budget {
@@ -258,11 +271,11 @@ impl rpc::Front for Front {
     }
 
     fn get(&self, request: message::GetRequest, call: Call) -> Reply<message::GetResponse> {
-        let (client, _) = self.metered(&call, usize::MAX);
+        let (client, _) = self.client_with_quota(&call, usize::MAX);
         async move {
             let freshness = freshness(request.consistency, request.nearest)?;
             let found = client.get(request.key, freshness, call.left()).await?;
-            let consistency = number(found.consistency);
+            let consistency = consistency_number(found.consistency);
             Ok(message::GetResponse { entry: entry(found), consistency })
         }
         .boxed()
@@ -273,12 +286,12 @@ impl rpc::Front for Front {
         let shared = request.attempt.is_none() && call.origin.principal.may_be_node();
         let client = if shared { self.client.clone() } else { self.writer(&call.origin) };
         async move {
-            let message::PutRequest { key, value, if_revision, attempt: numbered } = request;
-            let revision = match numbered.map(attempt) {
+            let message::PutRequest { key, value, if_revision, attempt: client_attempt } = request;
+            let revision = match client_attempt.map(attempt) {
                 None => client.put(key, value, if_revision, call.left()).await?,
-                Some(numbered) => {
+                Some(client_attempt) => {
                     let put = Mutation::Put { key, value, if_revision };
-                    match client.run(numbered, put, call.left()).await? {
+                    match client.run(client_attempt, put, call.left()).await? {
                         Outcome::Put { revision } => revision,
                         _ => return Err(unexpected()),
                     }
@@ -294,22 +307,20 @@ impl rpc::Front for Front {
         request: message::DeleteRequest,
         call: Call,
     ) -> Reply<message::DeleteResponse> {
-        let client = self.writer(&call.origin);
-        async move {
-            let message::DeleteRequest { key, if_revision, attempt: numbered } = request;
-            let existed = match numbered.map(attempt) {
+        self.with_client(call, |client, call| async move {
+            let message::DeleteRequest { key, if_revision, attempt: client_attempt } = request;
+            let existed = match client_attempt.map(attempt) {
                 None => client.delete(key, if_revision, call.left()).await?,
-                Some(numbered) => {
+                Some(client_attempt) => {
                     let delete = Mutation::Delete { key, if_revision };
-                    match client.run(numbered, delete, call.left()).await? {
+                    match client.run(client_attempt, delete, call.left()).await? {
                         Outcome::Deleted { existed } => existed,
                         _ => return Err(unexpected()),
                     }
                 }
             };
             Ok(message::DeleteResponse { existed })
-        }
-        .boxed()
+        })
     }
 
     fn get_many(
@@ -317,12 +328,13 @@ impl rpc::Front for Front {
         request: message::GetManyRequest,
         call: Call,
     ) -> Reply<message::GetManyResponse> {
-        let (client, _) = self.metered(&call, VALUES_BYTES);
+        let (client, _) = self.client_with_quota(&call, VALUES_BYTES);
         async move {
             let freshness = freshness(request.consistency, request.nearest)?;
             let found = client.get_many(request.keys, freshness, call.left()).await?;
             let results = found.into_iter().map(|found| {
-                let consistency = found.as_ref().map_or(0, |found| number(found.consistency));
+                let consistency =
+                    found.as_ref().map_or(0, |found| consistency_number(found.consistency));
                 let result = match found {
                     Ok(found) => entry(found).map(get_many_result::Result::Entry),
                     Err(error) => Some(get_many_result::Result::Problem(problem(&error))),
@@ -335,14 +347,12 @@ impl rpc::Front for Front {
     }
 
     fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             let changes = request.changes.into_iter().map(change).collect();
             let outcomes =
                 client.batch_as(request.attempt.map(attempt), changes, call.left()).await?;
             Ok(message::BatchResponse { results: outcomes.into_iter().map(write_result).collect() })
-        }
-        .boxed()
+        })
     }
 
     fn commit(
@@ -350,16 +360,14 @@ impl rpc::Front for Front {
         request: message::CommitRequest,
         call: Call,
     ) -> Reply<message::CommitResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             let writes = request.writes.into_iter().map(change).collect();
             let part = Part::new(convert::checks(&request.checks)?, writes);
             let outcomes = client.commit(request.attempt.map(attempt), part, call.left()).await?;
             Ok(message::CommitResponse {
                 results: outcomes.into_iter().map(Ok).map(write_result).collect(),
             })
-        }
-        .boxed()
+        })
     }
 
     fn increment(
@@ -367,26 +375,22 @@ impl rpc::Front for Front {
         request: message::IncrementRequest,
         call: Call,
     ) -> Reply<message::IncrementResponse> {
-        let client = self.writer(&call.origin);
-        async move {
-            let (numbered, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
+        self.with_client(call, |client, call| async move {
+            let (client_attempt, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
             let permanent = TtlOptions { ttl: None, keep_ttl: Some(false) };
             let (value, revision) =
-                client.increment(numbered, request.key, by, permanent, call.left()).await?;
+                client.increment(client_attempt, request.key, by, permanent, call.left()).await?;
             Ok(message::IncrementResponse { value, revision })
-        }
-        .boxed()
+        })
     }
 
     fn count(&self, request: message::CountRequest, call: Call) -> Reply<message::CountResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             let freshness = freshness(request.consistency, request.nearest)?;
             Ok(message::CountResponse {
                 count: client.count(request.prefix, freshness, call.left()).await?,
             })
-        }
-        .boxed()
+        })
     }
 
     fn delete_prefix(
@@ -394,9 +398,9 @@ impl rpc::Front for Front {
         request: message::DeletePrefixRequest,
         call: Call,
     ) -> Reply<message::DeletePrefixResponse> {
-        let (client, place) = (self.writer(&call.origin), self.admit_scan(&call));
+        let (client, slot) = (self.writer(&call.origin), self.admit_scan(&call));
         async move {
-            let _place = place?;
+            let _slot = slot?;
             let deleted = client
                 .delete_prefix(request.prefix, request.allow_all, Keep::Nothing, call.left())
                 .await?;
@@ -415,7 +419,7 @@ impl rpc::Front for Front {
             Err(error) => return stream::once(std::future::ready(Err(error))).boxed(),
         };
         let operation = Some(execute::Operation::Scan(opened.range.clone()));
-        // None at the end, and after an error.
+        // The state is `None` at the end and after an error.
         let pages = stream::unfold(Some(opened), |opened| async move {
             let mut opened = opened?;
             match opened.next().await {
@@ -423,12 +427,11 @@ impl rpc::Front for Front {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        let pages = hand(pages, call.said.then_some(call.deadline), PATIENCE);
-        // Pages are read ahead, so each is checked again as it leaves: the permission may have been revoked since.
-        let (handler, mut request) = (
-            self.handler.clone(),
-            message::Execute { operation, ..message::Execute::default() }.into(),
-        );
+        // `said` is set if the caller gave an explicit deadline.
+        let pages = read_ahead(pages, call.said.then_some(call.deadline), SCAN_IDLE_TIMEOUT);
+        // Pages are read ahead, so each is authorized again when sent: the permission may have been revoked.
+        let handler = self.handler.clone();
+        let mut request = message::Execute { operation, ..message::Execute::default() }.into();
         let origin = call.origin;
         pages
             .map(move |page| {
@@ -452,8 +455,8 @@ impl rpc::Front for Front {
             return Box::pin(peer.call(request, call.left()));
         }
         // These need leaders, so they are retried across elections like calls on keys.
-        let client = self.client.sharing_by(Way::Here(peer));
-        async move { client.ask(request, call.left()).await }.boxed()
+        let client = self.client.with_routing_shared(RoutingMode::Here(peer));
+        async move { client.request(request, call.left()).await }.boxed()
     }
 }
 

@@ -10,8 +10,8 @@ use crate::rpc::message::{self, request};
 use crate::types::config::{Founding, check_address};
 use crate::types::{Error, Kind, NodeId, Result, level};
 
-/// How long the member whose place is asked for may take to show that it is alive.
-const PING: Duration = Duration::from_secs(1);
+/// Timeout of the liveness check on a member that would be replaced.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn members(cluster: &ClusterView) -> Vec<message::Member> {
     let state = cluster.state();
@@ -25,18 +25,17 @@ pub(super) fn members(cluster: &ClusterView) -> Vec<message::Member> {
     state.members.values().map(member).collect()
 }
 
-/// Lets a node into the cluster.
 pub(super) async fn admit(
     cluster: &ClusterView,
     join: message::Join,
     timeout: Duration,
 ) -> Result<message::Joined> {
     let state = cluster.state();
-    if !state.founded() {
+    if !state.is_bootstrapped() {
         return Err(Error::new(Kind::Unavailable, "the cluster is not bootstrapped yet"));
     }
     let node = convert::node_id(join.node)
-        .ok_or_else(|| Error::new(Kind::InvalidArgument, "the join request has no node id"))?;
+        .ok_or_else(|| Error::invalid_argument("the join request has no node id"))?;
     check_address(&join.address)?;
     if join.supported_level < state.level.into() {
         return Err(Error::new(
@@ -46,8 +45,8 @@ pub(super) async fn admit(
         .with("feature_level", state.level)
         .with("supported", join.supported_level));
     }
-    let out_of_range = |_| Error::new(Kind::InvalidArgument, "setting out of range");
-    let demands = Founding {
+    let out_of_range = |_| Error::invalid_argument("setting out of range");
+    let required = Founding {
         partitions: join.partitions.map(u16::try_from).transpose().map_err(out_of_range)?,
         replication_factor: join
             .replication_factor
@@ -56,7 +55,7 @@ pub(super) async fn admit(
             .map_err(out_of_range)?,
         vnodes: join.vnodes,
     };
-    state.check_settings(&demands, join.durable)?;
+    state.check_settings(&required, join.durable)?;
     let replaces = predecessor(cluster, node, &join.address).await?;
     let member = NewMember {
         node,
@@ -71,7 +70,7 @@ pub(super) async fn admit(
         }
         level => Change::JoinAt { member, replaces, level },
     };
-    let decision = cluster.decide(&change, timeout).await?;
+    let decision = cluster.propose(&change, timeout).await?;
     let crate::metadata::Decision::Joined { metadata } = decision else {
         return Err(Error::internal("unexpected reply type for a join request"));
     };
@@ -91,20 +90,20 @@ pub(super) async fn admit(
     })
 }
 
-/// The member whose place a joining node takes: one at the same address that is not there any more.
+/// The member that a joining node replaces: an unresponsive one with the same address.
 async fn predecessor(cluster: &ClusterView, node: NodeId, address: &str) -> Result<Option<NodeId>> {
     let state = cluster.state();
     let known = state.members.values().find(|m| m.address == address && m.node != node);
     let Some(known) = known else { return Ok(None) };
     let alive = known.node == cluster.node || {
         let ping = request::Body::Ping(message::Ping::default());
-        cluster.pool.node(known.node).call(ping, PING).await.is_ok()
+        cluster.pool.node(known.node).call(ping, PING_TIMEOUT).await.is_ok()
     };
     match alive {
-        true => Err(Error::new(Kind::InvalidArgument, "the address belongs to another member")
+        true => Err(Error::invalid_argument("the address belongs to another member")
             .with("address", address)
             .with("member", known.node)),
-        // Whatever it holds would be thrown away. It may only be without its disk for a moment.
+        // Replacement discards the member's replicas, but its disk may be missing only temporarily.
         false => match admin::check_replacement(cluster, known.node) {
             Ok(()) => Ok(Some(known.node)),
             Err(error) => Err(error.into_kind(Kind::Unavailable)),

@@ -12,7 +12,7 @@ pub(super) fn applies(options: &NodeOptions, consistency: Consistency) -> bool {
     options.local_reads && consistency == Consistency::Lease
 }
 
-/// A forwarded read is meant for the leader, and only the leader knows the exact rest of a TTL.
+/// A forwarded read is meant for the leader, and only the leader knows the exact remaining TTL.
 pub(super) fn is_eligible(execute: &message::Execute) -> bool {
     execute.hops == 0
         && matches!(
@@ -21,13 +21,13 @@ pub(super) fn is_eligible(execute: &message::Execute) -> bool {
         )
 }
 
-/// Whether a replica can serve a local read now. A follower that cannot asks for a lease for later ones.
+/// Whether a replica can serve a local read now. If not, a follower requests a lease for later reads.
 pub(super) fn can_serve(cluster: &ClusterView, replica: &Replica) -> bool {
     replica.group().leads()
         || cluster.state().level >= level::LOCAL_READS && replica.local_reads.request()
 }
 
-/// Whether this node's replica gave the answer without a ReadIndex round.
+/// Whether this node's replica served the read without a ReadIndex round.
 pub(super) fn was_local(answer: &message::Executed) -> bool {
     let consistency = match &answer.result {
         Some(executed::Result::Value(value)) => Some(value.consistency),

@@ -1,17 +1,15 @@
 //! Request handling.
 //!
 //! - `dispatch` receives requests from links and from the in-process client.
-//! - `raft_messages` delivers those between replicas.
-//! - `kv` executes or forwards key-value requests, and `replica_checks` holds the checks that they share.
+//! - `raft_messages` delivers messages between replicas.
+//! - `kv` routes key-value requests, with `forwarding` to select a node and `replica_checks` for shared checks.
 //! - `reads` serves single reads from a local replica, and `read_batch` batches of them.
 //! - `transactions` runs two-phase commit.
-//! - `backup` serves backups and restores.
+//! - `backup` serves backups, and `restore` restores into a running cluster.
 //! - `key_groups` declares rules, and `routes` builds the routing table for clients.
 //! - `operator` serves the queries and actions of operators, `overview` the status page, and `ping` the pings of members.
-//! - `gateway` serves the public gRPC API.
-//! - `fan_out` serves requests that name a partition that has split.
-//! - `typed_status` builds its status messages.
-//! - `response_quota` accounts for the memory of its responses.
+//! - `fan_out` serves requests for a partition that has split.
+//! - `gateway` serves the public gRPC API, with `typed_status` for status and `response_quota` for memory accounting.
 
 mod audit;
 mod authorization;
@@ -19,6 +17,7 @@ mod backup;
 pub(super) mod coordination;
 pub(super) mod dispatch;
 mod fan_out;
+mod forwarding;
 pub(super) mod gateway;
 mod join;
 pub(super) mod key_groups;
@@ -33,6 +32,7 @@ mod read_reservations;
 mod reads;
 mod replica_checks;
 pub(super) mod response_quota;
+mod restore;
 mod routes;
 pub(super) mod transactions;
 mod typed_status;

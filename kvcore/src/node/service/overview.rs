@@ -1,4 +1,4 @@
-//! The data of the status page. Anybody may read it, so it has no keys, values, user names or clients.
+//! The data of the status page. It is public, so it has no keys, values, user names or clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,12 +38,12 @@ impl Overview {
 /// Needs no quorum: it uses the local metadata and the members that answer.
 async fn collect(core: &Core, requests: &Requests) -> Result<Value> {
     let Core { cluster, host, disk, .. } = core;
-    let (time_ms, own) = (core.seam.clock.wall_ms(), requests.totals());
-    let uptime_ms = convert::millis(cluster.presence.started.elapsed());
+    let (time_ms, own) = (core.env.clock.wall_ms(), requests.totals());
+    let uptime_ms = convert::millis(cluster.process.started.elapsed());
     let (described, health, pongs) = tokio::join!(
         admin::describe(cluster, host, disk, message::Describe { ring: true, scaling: true }),
         checks::check(core, None, TIMEOUT),
-        cluster.survey(message::Ping { requests: true, ..message::Ping::default() }),
+        cluster.ping_all(message::Ping { requests: true, ..message::Ping::default() }),
     );
     let (described, health) = (described?, health?);
     let Report { status, ring, .. } = parse(&described.json)?;

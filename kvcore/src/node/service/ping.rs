@@ -1,4 +1,4 @@
-//! Answers the pings of other members.
+//! Answers the pings of other members. On the wire, `room` is free space and `heirs` are leadership transfer targets.
 
 use std::sync::atomic::Ordering;
 
@@ -17,8 +17,9 @@ pub(super) fn pong(
     ping: &message::Ping,
 ) -> message::Pong {
     let Core { cluster, host, disk, .. } = core;
-    let own = report::own(cluster, host, disk);
-    let reachable = cluster.reachable();
+    let own = report::local_health(cluster, host, disk);
+    let (reachable, state) = (cluster.reachable(), cluster.state());
+    let disconnected = state.members.keys().filter(|node| !reachable.contains(node));
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     message::Pong {
         full: own.full,
@@ -26,12 +27,12 @@ pub(super) fn pong(
         replicas: count(host.replicas().len()),
         leaders: count(own.leaders),
         bytes: own.bytes,
-        room: own.room,
-        memory_room: own.memory_room,
+        room: own.free_bytes,
+        memory_room: own.free_memory,
         splits: splitter::progress(cluster, host),
         removed: caller.node.is_some_and(|node| cluster.state().removed.contains(&node)),
-        sizes: if ping.sizes { report::led(cluster, host, disk) } else { Vec::new() },
-        ready: report::ready(cluster, host, disk, &ping.heirs),
+        sizes: if ping.sizes { report::leader_sizes(cluster, host, disk) } else { Vec::new() },
+        ready: report::ready_to_lead(cluster, host, disk, &ping.heirs),
         supported_level: level::SUPPORTED.into(),
         relays: true,
         uptime_ms: own.uptime.map(convert::millis),
@@ -43,22 +44,16 @@ pub(super) fn pong(
         cpu: Some(own.cpu),
         leader_zone: own.leader_zone,
         round_trips: if ping.round_trips { cluster.replica_round_trips() } else { Vec::new() },
-        backs_up: cluster.presence.backs_up,
-        sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
-        time_ms: core.seam.clock.wall_ms(),
+        backs_up: cluster.process.backs_up,
+        sees_other_cluster: cluster.process.sees_other_cluster.load(Ordering::Relaxed),
+        time_ms: core.env.clock.wall_ms(),
         log_times: clocks::log_times(cluster, host),
         prefix_sizes: core.quotas.own_sizes.lock().clone(),
         requests: ping.requests.then(|| requests.totals()),
         log_latency_ms: convert::millis(disk.storage.log_latency()),
-        risks: ping.current.then(|| risks::own(core)),
+        risks: ping.current.then(|| risks::local_risks(core)),
         leaderless: own.leaderless,
         current: if ping.current { checks::current(host, disk) } else { Vec::new() },
-        unlinked: cluster
-            .state()
-            .members
-            .keys()
-            .filter(|node| !reachable.contains(node))
-            .map(|node| node.0)
-            .collect(),
+        unlinked: disconnected.map(|node| node.0).collect(),
     }
 }

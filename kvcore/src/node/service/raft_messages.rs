@@ -11,9 +11,9 @@ use crate::rpc::{Answer, convert};
 use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
 
 /// After this long, leaders send unacknowledged entries again. A stalled node would queue every copy in memory.
-const RESENT: Duration = Duration::from_secs(5);
+const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A message between replicas goes to the replica it names; its successor here never gets it.
+/// Delivers a Raft message to the replica id that it addresses, never to a newer replica of the same group.
 pub(super) fn replicate(
     cluster: &ClusterView,
     host: &Host,
@@ -32,7 +32,10 @@ pub(super) fn replicate(
         return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
             .with("group", group));
     }
-    if disk.is_stalled() && carries_data(&request) && disk.storage.log_stalled_for() >= RESENT {
+    if disk.is_stalled()
+        && carries_data(&request)
+        && disk.storage.log_stalled_for() >= RESEND_INTERVAL
+    {
         return Err(Error::new(Kind::Unavailable, "the disk of the replica's node has stalled")
             .with("group", group));
     }
@@ -46,7 +49,7 @@ pub(super) fn replicate(
                             .into())
                     }))
                 }
-                true => Ok(metadata.take(request)),
+                true => Ok(metadata.handle_rpc(request)),
                 false => Err(absent()),
             }
         }
@@ -57,13 +60,13 @@ pub(super) fn replicate(
                     let index = replica.read_index().await?;
                     Ok(message::ReadIndexed { index }.into())
                 })),
-                (true, &request::Body::AskReadLease(asked)) => {
+                (true, &request::Body::AskReadLease(args)) => {
                     let (pool, waits) = (cluster.pool.clone(), host.local_reads.waits.clone());
                     Ok(Box::pin(async move {
-                        replica.grant_read_lease(asked, &pool, &waits).await.map(Into::into)
+                        replica.grant_read_lease(args, &pool, &waits).await.map(Into::into)
                     }))
                 }
-                (true, _) => Ok(replica.group().take(request)),
+                (true, _) => Ok(replica.group().handle_rpc(request)),
                 (false, _) => Err(absent()),
             }
         }
@@ -78,22 +81,21 @@ fn carries_data(request: &request::Body) -> bool {
     }
 }
 
-/// Whether what a message between replicas brings still fits into a log that gets no more segments. What was
-/// under way when it got full does as a rule, and without it no new leader could be confirmed. Nor could
-/// it without its first entry, which is empty.
+/// Whether a Raft message fits in a log that cannot allocate more segments. Entries in flight when the disk filled up
+/// usually do. A new leader needs those and its empty first entry to confirm its leadership.
 fn fits(disk: &Disk, request: &request::Body) -> bool {
     match request {
         request::Body::Append(append) => {
             let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
-            bytes == 0 || bytes as u64 <= disk.storage.log_left()
+            bytes == 0 || bytes as u64 <= disk.storage.log_free_bytes()
         }
         request::Body::SnapshotChunk(_) => false,
         _ => true,
     }
 }
 
-/// Says for each leader whether its follower here knows of no later term.
-pub(super) fn confirm(host: &Host, asked: &message::Confirm) -> message::Confirmed {
+/// Reports for each leader whether its local follower has seen no later term.
+pub(super) fn confirm(host: &Host, args: &message::Confirm) -> message::Confirmed {
     let confirms = |leader: &message::LeaderTerm| {
         let Ok(GroupId::Partition(partition)) = convert::group_id(leader.group) else {
             return false;
@@ -101,5 +103,5 @@ pub(super) fn confirm(host: &Host, asked: &message::Confirm) -> message::Confirm
         let replica = host.replica(partition);
         replica.is_some_and(|it| it.id().0 == leader.to && it.group().confirms(leader.term))
     };
-    message::Confirmed { groups: asked.groups.iter().map(confirms).collect() }
+    message::Confirmed { groups: args.groups.iter().map(confirms).collect() }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::local_reads;
 use super::reads::{deletion_count, page, span, value};
-use super::replica_checks::{check_absent, damaged, named, serves};
+use super::replica_checks::{check_absent, checked_partition, handle_read_error, serves};
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::partition::{Readers, Replica};
@@ -24,29 +24,31 @@ use crate::rpc::convert;
 use crate::rpc::message::read_result::Result as Answer;
 use crate::rpc::message::{self, executed};
 use crate::types::config::NodeOptions;
-use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, Room, limits};
+use crate::types::{
+    Consistency, Error, Freshness, Kind, MemoryPermit, PartitionId, Result, limits,
+};
 
-/// The memory that a batch may take with its answers, in bytes.
+/// Memory limit for a batch and its results.
 const BATCH_BYTES: usize = 1024 * 1024;
 /// After the first partition is ready or has failed, the others get as long again, and at least this long.
 const SLOW_PARTITION: Duration = Duration::from_millis(20);
-/// Reads that one thread takes at once. More save wake-ups, and fewer keep more disk reads in flight.
+/// Reads per thread task. More save wake-ups, and fewer keep more disk reads in flight.
 const DISK_READS: usize = 4;
 /// After this many cache misses, and two more for each hit, the other keys of a batch go straight to the threads.
-const MISSES: usize = 3;
+const MAX_MISSES: usize = 3;
 
-/// The replicas that may answer now, and the consistency level that each has proven.
+/// The replicas that can serve now, each with its confirmed consistency level.
 type Ready = BTreeMap<PartitionId, (Arc<Replica>, Consistency)>;
 
 enum Lookup {
     Cached(Answer),
-    /// The read, which blocks.
+    /// A blocking read.
     OnDisk(DiskRead),
     /// It would have to wait for a transaction or for expiry.
     Deferred,
 }
 
-/// Gives `None` if the read turns out to be deferred.
+/// Returns `None` if the read turns out to be deferred.
 type DiskRead = Box<dyn FnOnce() -> Result<Option<Answer>> + Send>;
 
 pub(super) async fn run(
@@ -54,7 +56,7 @@ pub(super) async fn run(
     host: &Host,
     options: &NodeOptions,
     batch: message::ReadBatch,
-    room: Room,
+    permit: MemoryPermit,
 ) -> Result<message::Executed> {
     let consistency = Consistency::from_number(batch.consistency)?;
     let partitions = partitions(cluster, options, &batch)?;
@@ -64,43 +66,46 @@ pub(super) async fn run(
         local && local_reads::can_serve(cluster, replica) || serves(replica, freshness.anywhere())
     };
     let ready = ready(host, &partitions, consistency, &can_serve).await;
-    let (room, needs_leader) = (Arc::new(room), !freshness.anywhere() && !local);
+    let (permit, needs_leader) = (Arc::new(permit), !freshness.anywhere() && !local);
     let mut results = Vec::from_iter(partitions.iter().map(|_| message::ReadResult::default()));
     let (mut on_disk, mut hits) = (Vec::new(), 0);
-    for ((place, partition), result) in partitions.iter().enumerate().zip(&mut results) {
-        let Some((replica, how)) = ready.get(partition).filter(|_| has_room(&room)) else {
+    for ((index, partition), result) in partitions.iter().enumerate().zip(&mut results) {
+        let Some((replica, achieved)) = ready.get(partition).filter(|_| has_capacity(&permit))
+        else {
             continue;
         };
         replica.requests.fetch_add(needs_leader.into(), Ordering::Relaxed);
-        let scan = place.checked_sub(batch.keys.len()).and_then(|at| batch.scans.get(at));
+        let scan = index.checked_sub(batch.keys.len()).and_then(|at| batch.scans.get(at));
         // A miss costs most of a read, and is repeated on another thread.
-        let try_cache = on_disk.len() < MISSES + 2 * hits;
-        let lookup = match (batch.keys.get(place), scan) {
-            (Some(key), _) => look_up_key(replica, key, *how, try_cache),
-            (_, Some(scan)) => look_up_page(replica, scan, *how),
+        let try_cache = on_disk.len() < MAX_MISSES + 2 * hits;
+        let lookup = match (batch.keys.get(index), scan) {
+            (Some(key), _) => look_up_key(replica, key, *achieved, try_cache),
+            (_, Some(scan)) => look_up_page(replica, scan, *achieved),
             (None, None) => continue,
         };
         match lookup {
             Ok(Lookup::Cached(answer)) => {
                 hits += 1;
-                result.result = admit(&room, answer);
+                result.result = admit(&permit, answer);
             }
-            Ok(Lookup::OnDisk(read)) => on_disk.push((place, read)),
+            Ok(Lookup::OnDisk(read)) => on_disk.push((index, read)),
             Ok(Lookup::Deferred) => {}
-            Err(error) => drop(damaged(cluster, host, replica, error)),
+            Err(error) => drop(handle_read_error(cluster, host, replica, error)),
         }
     }
     let pools = &host.reads;
     let readers = if batch.scans.is_empty() { &pools.gets } else { &pools.scans };
-    for (place, read) in read_from_disk(readers, on_disk, &room).await {
-        let replica = partitions.get(place).and_then(|partition| ready.get(partition));
-        match (read, results.get_mut(place), replica) {
+    for (index, read) in read_from_disk(readers, on_disk, &permit).await {
+        let replica = partitions.get(index).and_then(|partition| ready.get(partition));
+        match (read, results.get_mut(index), replica) {
             (Ok(answer), Some(result), _) => result.result = answer,
-            (Err(error), _, Some((replica, _))) => drop(damaged(cluster, host, replica, error)),
+            (Err(error), _, Some((replica, _))) => {
+                drop(handle_read_error(cluster, host, replica, error))
+            }
             _ => {}
         }
     }
-    // After the reads, as for a single one.
+    // Checked after reading, as for a single read.
     for (partition, _) in ready.iter().filter(|(_, (replica, _))| replica.check_restored().is_err())
     {
         let restoring = partitions.iter().zip(&mut results).filter(|(of, _)| *of == partition);
@@ -112,7 +117,7 @@ pub(super) async fn run(
         if !found(read)
             && ready
                 .get(partition)
-                .is_some_and(|(replica, how)| check_absent(replica, [key], *how).is_err())
+                .is_some_and(|(replica, achieved)| check_absent(replica, [key], *achieved).is_err())
         {
             read.result = None;
         }
@@ -120,8 +125,8 @@ pub(super) async fn run(
     if local {
         // The others are counted when they are sent again.
         let answered = partitions.iter().zip(&results).filter(|(_, read)| read.result.is_some());
-        for (_, how) in answered.filter_map(|(partition, _)| ready.get(partition)) {
-            host.local_reads.count(*how == Consistency::Lease);
+        for (_, achieved) in answered.filter_map(|(partition, _)| ready.get(partition)) {
+            host.local_reads.count(*achieved == Consistency::Lease);
         }
     }
     let counted = needs_leader && !results.iter().all(found);
@@ -149,11 +154,14 @@ fn partitions(
         options.limits.check_key(key)?;
         Ok(layout.leaf_of(key))
     });
-    let scans = batch.scans.iter().map(|scan| named(layout, scan.partition, std::iter::empty()));
+    let scans = batch
+        .scans
+        .iter()
+        .map(|scan| checked_partition(layout, scan.partition, std::iter::empty()));
     keys.chain(scans).collect()
 }
 
-/// Has the replicas prove their freshness concurrently, and leaves out those that fail or are slow.
+/// Confirms the replicas' freshness concurrently, and omits those that fail or are slow.
 async fn ready(
     host: &Host,
     partitions: &[PartitionId],
@@ -163,19 +171,19 @@ async fn ready(
     // `collect` would sort all of them first.
     let mut distinct = BTreeSet::<PartitionId>::new();
     distinct.extend(partitions.iter().dedup());
-    let prove = |partition| async move {
+    let confirm = |partition| async move {
         let replica = host.replica(partition).filter(|it| can_serve(it))?;
-        let how = replica.prove(consistency).await.ok()?;
-        Some((partition, (replica, how)))
+        let achieved = replica.ensure_fresh(consistency).await.ok()?;
+        Some((partition, (replica, achieved)))
     };
-    without_slow(distinct.into_iter().map(prove).collect()).await.into_iter().collect()
+    without_slow(distinct.into_iter().map(confirm).collect()).await.into_iter().collect()
 }
 
 /// The results of the futures, except those that take much longer than the first.
 async fn without_slow<T>(mut all: FuturesUnordered<impl Future<Output = Option<T>>>) -> Vec<T> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut results = Vec::from_iter(all.next().await.flatten());
-    let deadline = Instant::now() + begun.elapsed().max(SLOW_PARTITION);
+    let deadline = Instant::now() + started.elapsed().max(SLOW_PARTITION);
     while let Ok(Some(result)) = tokio::time::timeout_at(deadline, all.next()).await {
         results.extend(result);
     }
@@ -185,53 +193,57 @@ async fn without_slow<T>(mut all: FuturesUnordered<impl Future<Output = Option<T
 fn look_up_key(
     replica: &Arc<Replica>,
     key: &Bytes,
-    how: Consistency,
+    achieved: Consistency,
     try_cache: bool,
 ) -> Result<Lookup> {
-    if replica.is_key_locked(key, how) {
+    if replica.is_key_locked(key, achieved) {
         return Ok(Lookup::Deferred);
     }
     if try_cache
-        && replica.is_overdue_cached(key, how)? == Some(false)
+        && replica.is_overdue_cached(key, achieved)? == Some(false)
         && let Some(found) = replica.get_cached(key)?
     {
-        return Ok(Lookup::Cached(Answer::Value(value(found, how))));
+        return Ok(Lookup::Cached(Answer::Value(value(found, achieved))));
     }
     let (replica, key) = (replica.clone(), key.clone());
-    Ok(Lookup::OnDisk(Box::new(move || match replica.is_overdue(&key, how)? {
+    Ok(Lookup::OnDisk(Box::new(move || match replica.is_overdue(&key, achieved)? {
         true => Ok(None),
-        false => Ok(Some(Answer::Value(value(replica.get(&key)?, how)))),
+        false => Ok(Some(Answer::Value(value(replica.get(&key)?, achieved)))),
     })))
 }
 
-fn look_up_page(replica: &Arc<Replica>, scan: &message::Scan, how: Consistency) -> Result<Lookup> {
+fn look_up_page(
+    replica: &Arc<Replica>,
+    scan: &message::Scan,
+    achieved: Consistency,
+) -> Result<Lookup> {
     let (span, count_only) = (span(scan), scan.count_only);
-    let Some(moment) = replica.moment_unless_locked(&span, how)? else {
+    let Some(view) = replica.read_view_unless_locked(&span, achieved)? else {
         return Ok(Lookup::Deferred);
     };
-    let answer = move |found| Answer::Page(convert::pack(&page(found, count_only, how)));
+    let answer = move |found| Answer::Page(convert::pack(&page(found, count_only, achieved)));
     // The size of the answers bounds what a batch reads on this thread, except for counts.
-    let cached = if count_only { None } else { moment.page_cached(&span)? };
+    let cached = if count_only { None } else { view.page_cached(&span)? };
     Ok(match cached {
         Some(found) => Lookup::Cached(answer(found)),
-        None => Lookup::OnDisk(Box::new(move || moment.page(&span).map(answer).map(Some))),
+        None => Lookup::OnDisk(Box::new(move || view.page(&span).map(answer).map(Some))),
     })
 }
 
-/// Runs the reads on the threads, as long as their answers fit. Returns each result with its place.
+/// Runs the reads on the reader threads while their results fit. Returns each result with its index.
 async fn read_from_disk(
     readers: &Readers,
     mut reads: Vec<(usize, DiskRead)>,
-    room: &Arc<Room>,
+    permit: &Arc<MemoryPermit>,
 ) -> Vec<(usize, Result<Option<Answer>>)> {
     let mut parts = FuturesUnordered::new();
     while !reads.is_empty() {
         let part = reads.split_off(reads.len().saturating_sub(DISK_READS));
-        let room = room.clone();
+        let permit = permit.clone();
         parts.push(readers.read(move || {
-            let wanted = part.into_iter().take_while(|_| has_room(&room));
-            let admitted = |read: DiskRead| read().map(|answer| admit(&room, answer?));
-            Ok(wanted.map(|(place, read)| (place, admitted(read))).collect::<Vec<_>>())
+            let wanted = part.into_iter().take_while(|_| has_capacity(&permit));
+            let admitted = |read: DiskRead| read().map(|answer| admit(&permit, answer?));
+            Ok(wanted.map(|(index, read)| (index, admitted(read))).collect::<Vec<_>>())
         }));
     }
     let mut results = Vec::new();
@@ -241,18 +253,18 @@ async fn read_from_disk(
     results
 }
 
-fn has_room(room: &Room) -> bool {
-    room.bytes() <= BATCH_BYTES
+fn has_capacity(permit: &MemoryPermit) -> bool {
+    permit.bytes() <= BATCH_BYTES
 }
 
-/// The answer, if both the batch and the node have room for it. One that is too large stays charged, which stops further
-/// reads: each would be made twice.
-fn admit(room: &Room, answer: Answer) -> Option<Answer> {
+/// Returns the result if it fits the batch's and the node's memory limits. An oversized one stays charged, which stops
+/// further reads: each would have to be repeated.
+fn admit(permit: &MemoryPermit, answer: Answer) -> Option<Answer> {
     let bytes = match &answer {
         Answer::Value(value) => value.value.len(),
         Answer::Page(page) => page.keys.len() + page.values.len() + page.index.len(),
     };
-    (room.grow(bytes).is_ok() && has_room(room)).then_some(answer)
+    (permit.grow(bytes).is_ok() && has_capacity(permit)).then_some(answer)
 }
 
 #[cfg(test)]

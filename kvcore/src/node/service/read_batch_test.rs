@@ -3,17 +3,15 @@
 use futures::FutureExt;
 
 use super::*;
-use crate::client::{Client, Way};
-use crate::node::Node;
-use crate::node::service::dispatch::tests::seam;
+use crate::client::{Client, RoutingMode};
+use crate::node::service::dispatch::tests::{start_node, test_env};
 use crate::rpc::message::execute;
 use crate::rpc::{Identity, Peer, Pool};
 use crate::types::Limits;
-use crate::types::config::NodeConfig;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn ask(peer: &Peer, batch: message::ReadBatch) -> Result<Vec<Option<Answer>>> {
+async fn send_batch(peer: &Peer, batch: message::ReadBatch) -> Result<Vec<Option<Answer>>> {
     let operation = Some(execute::Operation::ReadBatch(batch));
     let execute = message::Execute { operation, ..message::Execute::default() };
     let executed: message::Executed = peer.call(execute.into(), TIMEOUT).await?.try_into()?;
@@ -23,12 +21,10 @@ async fn ask(peer: &Peer, batch: message::ReadBatch) -> Result<Vec<Option<Answer
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_is_answered_in_order_and_within_its_limits() {
-    let mut config = NodeConfig { listen: "127.0.0.1:0".into(), ..NodeConfig::default() };
-    config.founding.partitions = Some(2);
-    let node = Node::start(config, seam()).await.unwrap();
-    let pool = Pool::new(Identity::default(), None, &Limits::default(), seam());
+    let node = start_node(2, &[]).await;
+    let pool = Pool::new(Identity::default(), None, &Limits::default(), test_env());
     let peer = pool.address_peer(node.address());
-    let client = Client::new(Way::Here(peer.clone()), Limits::default(), seam());
+    let client = Client::new(RoutingMode::Here(peer.clone()), Limits::default(), test_env());
     let large = Bytes::from(vec![7; BATCH_BYTES * 2 / 5]);
     for (key, value) in [("a", "1".into()), ("b", "2".into()), ("large", large)] {
         client.put(key.into(), value, None, TIMEOUT).await.unwrap();
@@ -48,7 +44,7 @@ async fn a_batch_is_answered_in_order_and_within_its_limits() {
     let batch =
         message::ReadBatch { scans: vec![scan(0), scan(1)], ..of_keys(&["b", "none", "a"]) };
     let (mut values, mut scanned) = (Vec::new(), Vec::new());
-    for answer in ask(&peer, batch).await.unwrap() {
+    for answer in send_batch(&peer, batch).await.unwrap() {
         match answer.unwrap() {
             Answer::Value(value) => values.push(value.found.then_some(value.value)),
             Answer::Page(page) => scanned.extend(convert::unpack(&page).unwrap().pairs),
@@ -58,18 +54,18 @@ async fn a_batch_is_answered_in_order_and_within_its_limits() {
     let scanned: BTreeSet<_> = scanned.into_iter().map(|pair| (pair.key, pair.value)).collect();
     assert_eq!(scanned, [("a".into(), "1".into()), ("b".into(), "2".into())].into());
 
-    let answers = ask(&peer, of_keys(&["large"; 4])).await.unwrap();
+    let answers = send_batch(&peer, of_keys(&["large"; 4])).await.unwrap();
     assert!(answers.iter().map(Option::is_some).eq([true, true, false, false]));
 
     for (batch, kind) in [
         (of_keys(&["a"; limits::READ_BATCH + 1]), Kind::TooLarge),
         (of_keys(&["a", ""]), Kind::InvalidArgument),
         (message::ReadBatch { scans: vec![scan(16_384)], ..of_keys(&[]) }, Kind::InvalidArgument),
-        // A split that this node has not heard of could have created it.
+        // A split unknown to this node could have created it.
         (message::ReadBatch { scans: vec![scan(2)], ..of_keys(&[]) }, Kind::Unavailable),
         (message::ReadBatch { consistency: 9, ..of_keys(&["a"]) }, Kind::Unsupported),
     ] {
-        assert_eq!(ask(&peer, batch).await.unwrap_err().kind(), kind);
+        assert_eq!(send_batch(&peer, batch).await.unwrap_err().kind(), kind);
     }
     pool.close().await;
     node.stop().await.unwrap();
@@ -85,10 +81,10 @@ async fn a_slow_partition_delays_the_others_only_briefly() {
         // The reads of a partition that has failed are waiting to be sent elsewhere.
         (vec![0, 60_000], vec![], margin),
     ] {
-        let begun = Instant::now();
-        let proof =
+        let started = Instant::now();
+        let confirmation =
             |delay| tokio::time::sleep(ms(delay)).map(move |()| (delay > 0).then_some(delay));
-        assert_eq!(without_slow(delays.into_iter().map(proof).collect()).await, expected);
-        assert_eq!(begun.elapsed(), ms(took));
+        assert_eq!(without_slow(delays.into_iter().map(confirmation).collect()).await, expected);
+        assert_eq!(started.elapsed(), ms(took));
     }
 }

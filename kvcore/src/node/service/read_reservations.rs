@@ -1,7 +1,7 @@
-//! Limits how long a user holds back the writers of keys that it cannot write itself.
+//! Limits how long a user blocks the writers of keys that it cannot write itself.
 //!
 //! Occasional reservations are unrestricted. A user that keeps reserving such keys may do so only during a short part of
-//! each period. The period goes by cluster time, so that it is the same for all such users and on all nodes.
+//! each period. The period follows cluster time, so that it is the same for all such users and on all nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const REFILL: u32 = 5;
 const WINDOW_MS: u32 = 400;
 const PERIOD_MS: u64 = 2000;
 
-/// For each user: until when it has been charged, and its bucket.
+/// Per user: the end of the time already charged, and the token bucket.
 #[derive(Default)]
 pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, RateLimiter<Instant>)>>);
 
@@ -42,7 +42,7 @@ impl ReadReservations {
         }
     }
 
-    /// Charges a reservation, where it overlaps no earlier one. False if the bucket was empty.
+    /// Charges the part of a reservation that overlaps no earlier one. False if the bucket was empty.
     fn charge(&self, owner: Owner, hold: Duration) -> bool {
         let (mut users, now) = (self.0.lock(), Instant::now());
         users.retain(|_, (_, bucket)| !bucket.used(now).is_zero());
@@ -56,8 +56,8 @@ impl ReadReservations {
     }
 }
 
-/// `restricted` is given the hold of a reservation with keys that are not writable, and returns cluster time if
-/// it must keep to the window.
+/// If a reservation has keys that are not writable, calls `restricted` with its duration. That returns the cluster
+/// time if the reservation must be confined to the window.
 fn limit(
     reserve: &mut Reserve,
     writable: &[&[u8]],

@@ -5,27 +5,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::coordination;
-use super::replica_checks::{check_absent, damaged};
+use super::replica_checks::{check_absent, handle_read_error};
 use crate::node::context::KvService;
-use crate::partition::{Moment, Pair, Replica, Span, Value};
+use crate::partition::{Pair, ReadView, Replica, Span, Value};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::{Consistency, Error, Freshness, Result, Room, limits};
+use crate::types::{Consistency, Error, Freshness, MemoryPermit, Result, limits};
 
-/// The most that the answer to a request for many keys holds, in bytes, but for its first value.
+/// Maximum total size of the values in a multi-key response. The first value may exceed it.
 pub(super) const VALUES_BYTES: usize = 4 * 1024 * 1024;
 
-/// Reads, from any replica that can prove to be as fresh as wanted.
+/// Reads from a replica, if it can provide the requested freshness.
 pub(super) async fn read(
     service: &KvService,
     replica: &Arc<Replica>,
     execute: &message::Execute,
     freshness: Freshness,
-    room: &Room,
+    permit: &MemoryPermit,
 ) -> Result<message::Executed> {
-    let found = find(service, replica, execute, freshness.consistency, room).await;
-    let result = found.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?;
+    let found = find(service, replica, execute, freshness.consistency, permit).await;
+    let result = found
+        .map_err(|error| handle_read_error(&service.cluster, &service.host, replica, error))?;
     replica.check_restored()?;
     let shows_absence = match &result {
         executed::Result::Value(value) => !value.found,
@@ -39,7 +40,7 @@ pub(super) async fn read(
     Ok(executed)
 }
 
-/// What a transaction needs to validate that keys stay absent.
+/// The counter with which a transaction validates that keys are still absent.
 pub(super) fn deletion_count(leader: &Replica) -> message::DeletionCount {
     message::DeletionCount {
         partition: leader.partition().0.into(),
@@ -52,13 +53,13 @@ async fn find(
     replica: &Arc<Replica>,
     execute: &message::Execute,
     wanted: Consistency,
-    room: &Room,
+    permit: &MemoryPermit,
 ) -> Result<executed::Result> {
     match &execute.operation {
         Some(execute::Operation::Get(get)) => {
-            let (found, how) = replica.read(&get.key, wanted).await?;
-            check_absent(replica, found.is_none().then_some(&get.key), how)?;
-            Ok(executed::Result::Value(value(found, how)))
+            let (found, achieved) = replica.read(&get.key, wanted).await?;
+            check_absent(replica, found.is_none().then_some(&get.key), achieved)?;
+            Ok(executed::Result::Value(value(found, achieved)))
         }
         Some(execute::Operation::GetMany(many)) => {
             if wanted == Consistency::Lease
@@ -67,25 +68,25 @@ async fn find(
             {
                 return Ok(executed::Result::Values(message::Values { values }));
             }
-            let (moment, how) = replica.moment(&many.keys, wanted).await?;
-            check_absent(replica, &many.keys, how)?;
-            // The keys are slices of the packet they came in; they go with it.
+            let (view, achieved) = replica.read_view(&many.keys, wanted).await?;
+            check_absent(replica, &many.keys, achieved)?;
+            // The keys are slices of the request packet and share its lifetime.
             let keys = many.keys.clone();
             let values =
-                service.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
+                service.host.reads.lookups.read(move || values(&view, &keys, achieved)).await?;
             Ok(executed::Result::Values(message::Values { values }))
         }
         Some(execute::Operation::Scan(scan)) => {
             let span = span(scan);
-            let (asked, (moment, how)) =
-                (span.bytes, replica.moment_for_page(&span, wanted).await?);
-            let found = match moment.page_cached(&span)? {
+            let (requested_bytes, (view, achieved)) =
+                (span.bytes, replica.read_view_for_page(&span, wanted).await?);
+            let found = match view.page_cached(&span)? {
                 Some(found) => found,
-                None => service.host.reads.scans.read(move || moment.page(&span)).await?,
+                None => service.host.reads.scans.read(move || view.page(&span)).await?,
             };
-            let page = page(found, scan.count_only, how);
-            // A first pair that is larger than what was asked for has not been weighed yet.
-            room.grow(page_bytes(&page).saturating_sub(asked))?;
+            let page = page(found, scan.count_only, achieved);
+            // The first pair may exceed the requested size. Charge the excess.
+            permit.grow(page_bytes(&page).saturating_sub(requested_bytes))?;
             Ok(executed::Result::Page(page))
         }
         Some(execute::Operation::Coordinate(message::Coordinate {
@@ -93,14 +94,14 @@ async fn find(
         })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
         Some(execute::Operation::Validate(message::Validate { commit, since, .. })) => {
             let part = convert::part_of(convert::required(commit.as_ref(), "commit")?)?;
-            let held = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
-            Ok(executed::Result::Validated(held.await?))
+            let validation = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
+            Ok(executed::Result::Validated(validation.await?))
         }
         _ => Err(Error::internal("the operation is not a read")),
     }
 }
 
-/// What a scan asks for, within the limits of a page.
+/// The span that a scan requests, clamped to the page limits.
 pub(super) fn span(scan: &message::Scan) -> Span {
     let largest = if scan.keys_only { Some(0) } else { scan.largest };
     Span {
@@ -116,7 +117,7 @@ pub(super) fn span(scan: &message::Scan) -> Span {
 pub(super) fn page(
     (mut pairs, more): (Vec<Pair>, bool),
     count_only: bool,
-    how: Consistency,
+    achieved: Consistency,
 ) -> message::Page {
     let skipped = if count_only { pairs.len().saturating_sub(1) } else { 0 };
     pairs.drain(..skipped);
@@ -126,7 +127,7 @@ pub(super) fn page(
         revision: pair.revision,
         left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
     });
-    let consistency = Some(how.number());
+    let consistency = Some(achieved.number());
     message::Page { pairs: pairs.collect(), more, consistency, skipped: skipped as u32 }
 }
 
@@ -134,19 +135,19 @@ pub(super) fn page_bytes(page: &message::Page) -> usize {
     page.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum()
 }
 
-pub(super) fn value(found: Option<Value>, how: Consistency) -> message::Value {
-    let consistency = how.number();
+pub(super) fn value(found: Option<Value>, achieved: Consistency) -> message::Value {
+    let consistency = achieved.number();
     match found {
         None => message::Value { consistency, ..message::Value::default() },
         Some((value, revision)) => message::Value { found: true, value, revision, consistency },
     }
 }
 
-/// The values of the first keys: as many as go into one answer.
-fn values(moment: &Moment, keys: &[Bytes], how: Consistency) -> Result<Vec<message::Value>> {
+/// Reads the values of as many leading keys as fit in one response.
+fn values(view: &ReadView, keys: &[Bytes], achieved: Consistency) -> Result<Vec<message::Value>> {
     let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
     for key in keys {
-        let found = value(moment.get(key)?, how);
+        let found = value(view.get(key)?, achieved);
         bytes += found.value.len();
         if bytes > VALUES_BYTES && !values.is_empty() {
             break;
@@ -161,15 +162,17 @@ async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<m
     if keys.len() > limits::READ_BATCH {
         return Ok(None);
     }
-    let (how, mut bytes) = (replica.prove(Consistency::Lease).await?, 0);
+    let (achieved, mut bytes) = (replica.ensure_fresh(Consistency::Lease).await?, 0);
     let cached = |key: &Bytes| {
-        if replica.is_key_locked(key, how) || replica.is_overdue_cached(key, how)? != Some(false) {
+        if replica.is_key_locked(key, achieved)
+            || replica.is_overdue_cached(key, achieved)? != Some(false)
+        {
             return Ok(None);
         }
-        let found = replica.get_cached(key)?.map(|found| value(found, how));
+        let found = replica.get_cached(key)?.map(|found| value(found, achieved));
         bytes += found.as_ref().map_or(0, |found| found.value.len());
         Ok(found.filter(|_| bytes <= limits::PAGE_BYTES))
     };
     let values = replica.group().unless_changed(|| keys.iter().map(cached).collect())?;
-    check_absent(replica, keys, how).map(|()| values)
+    check_absent(replica, keys, achieved).map(|()| values)
 }

@@ -6,77 +6,90 @@ use std::time::Duration;
 
 use crate::rpc::message::{executed, reply, request};
 use crate::rpc::{Answer, Caller, Handler};
-use crate::types::{Error, Kind, Result, Room};
+use crate::types::{Error, Kind, MemoryPermit, Result};
 
-/// About what a value takes beside its bytes.
-const VALUE: usize = 64;
+/// Approximate bytes of overhead per value.
+const VALUE_OVERHEAD: usize = 64;
 
-/// Stands before the node's handler for one plain call: whatever is answered takes room, as long as the call has it.
-/// For what there is no room the answer is an error, which is tried again like any other.
-pub(crate) struct Meter {
+/// Wraps the node's handler for one public RPC, and charges each response to the call's memory permit. A response
+/// that does not fit becomes an error, which is retried like any other.
+pub(crate) struct ResponseQuota {
     handler: Arc<dyn Handler>,
-    noted: Arc<Noted>,
+    account: Arc<Account>,
 }
 
-struct Noted {
-    room: Arc<Room>,
-    /// Bytes of values that may still come.
-    left: AtomicUsize,
+struct Account {
+    permit: Arc<MemoryPermit>,
+    /// The remaining allowance for values, in bytes.
+    remaining: AtomicUsize,
 }
 
-impl Meter {
-    /// A meter that takes room there; of values there may be so many bytes.
-    pub(crate) fn new(handler: Arc<dyn Handler>, room: Arc<Room>, most: usize) -> Meter {
-        Meter { handler, noted: Arc::new(Noted { room, left: AtomicUsize::new(most) }) }
+impl ResponseQuota {
+    /// `max_bytes` limits the total size of the values.
+    pub(crate) fn new(
+        handler: Arc<dyn Handler>,
+        permit: Arc<MemoryPermit>,
+        max_bytes: usize,
+    ) -> ResponseQuota {
+        ResponseQuota {
+            handler,
+            account: Arc::new(Account { permit, remaining: AtomicUsize::new(max_bytes) }),
+        }
     }
 
-    /// What it takes room of.
-    pub(crate) fn room(&self) -> &Room {
-        &self.noted.room
+    pub(crate) fn permit(&self) -> &MemoryPermit {
+        &self.account.permit
     }
 
-    /// What a pair takes.
-    pub(crate) fn pair(key: &[u8], value: &[u8]) -> usize {
-        VALUE + key.len() + value.len()
+    /// The bytes charged for a key-value pair.
+    pub(crate) fn pair_bytes(key: &[u8], value: &[u8]) -> usize {
+        VALUE_OVERHEAD + key.len() + value.len()
     }
 }
 
-impl Handler for Meter {
+impl Handler for ResponseQuota {
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
         let answer = self.handler.handle(caller, request, timeout);
-        let noted = Arc::clone(&self.noted);
+        let account = Arc::clone(&self.account);
         Box::pin(async move {
             let reply = answer.await?;
-            noted.note(&reply)?;
+            account.charge(&reply)?;
             Ok(reply)
         })
     }
 }
 
-impl Noted {
-    fn note(&self, reply: &reply::Body) -> Result<()> {
+impl Account {
+    fn charge(&self, reply: &reply::Body) -> Result<()> {
         let reply::Body::Executed(executed) = reply else { return Ok(()) };
         match &executed.result {
-            Some(executed::Result::Value(value)) => self.room.grow(VALUE + value.value.len()),
+            Some(executed::Result::Value(value)) => {
+                self.permit.grow(VALUE_OVERHEAD + value.value.len())
+            }
             Some(executed::Result::Values(many)) => {
                 let bytes: usize = many.values.iter().map(|value| value.value.len()).sum();
-                let taken = VALUE * many.values.len() + bytes;
-                self.room.grow(taken)?;
-                let rest = |left: usize| left.checked_sub(bytes);
-                let left = self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, rest);
-                left.map(drop).map_err(|left| {
-                    drop(self.room.split(taken));
+                let taken = VALUE_OVERHEAD * many.values.len() + bytes;
+                self.permit.grow(taken)?;
+                let rest = |remaining: usize| remaining.checked_sub(bytes);
+                let remaining =
+                    self.remaining.fetch_update(Ordering::AcqRel, Ordering::Acquire, rest);
+                remaining.map(drop).map_err(|remaining| {
+                    drop(self.permit.split(taken));
                     Error::new(
                         Kind::TooLarge,
                         "the values exceed the response size limit; request fewer keys",
                     )
                     .with("bytes", bytes)
-                    .with("left", left)
+                    .with("left", remaining)
                 })
             }
             Some(executed::Result::Page(page)) => {
-                let bytes = page.pairs.iter().map(|pair| Meter::pair(&pair.key, &pair.value)).sum();
-                self.room.grow(bytes)
+                let bytes = page
+                    .pairs
+                    .iter()
+                    .map(|pair| ResponseQuota::pair_bytes(&pair.key, &pair.value))
+                    .sum();
+                self.permit.grow(bytes)
             }
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! Builds the routing table that clients ask for.
+//! Builds the routing table for clients.
 
 use super::join::members;
 use crate::node::context::ClusterView;

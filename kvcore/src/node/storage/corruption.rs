@@ -15,68 +15,70 @@ use tokio::time::Instant;
 use crate::types::os::{create_private_dir, private_file};
 use crate::types::{Error, GroupId, Kind, PartitionId, ReplicaId, Result};
 
-/// The folder of the notes.
-pub(crate) const DAMAGED: &str = "damaged";
+/// The directory of the marker files.
+pub(crate) const MARKER_DIR: &str = "damaged";
 
-/// So many times the disk may refuse to read a replica's log or state before it counts as damaged: one that
-/// could not be reached for a moment is no reason to give up what is on it.
-const DOUBTS: u32 = 3;
-/// Refusals that follow each other sooner are one.
-const APART: Duration = Duration::from_secs(10);
-/// One that is so long ago is forgotten.
-const LONG_AGO: Duration = Duration::from_secs(3600);
+/// The number of read failures after which a replica counts as corrupt. Fewer may be transient.
+const MAX_READ_FAILURES: u32 = 3;
+/// Failures closer together than this count as one.
+const MIN_FAILURE_GAP: Duration = Duration::from_secs(10);
+/// The count resets after this long without a failure.
+const FAILURE_EXPIRY: Duration = Duration::from_secs(3600);
 
-/// What is known to be damaged. Thread-safe.
-pub(crate) struct Damage {
+/// The replicas known to be corrupt. Thread-safe.
+pub(crate) struct CorruptReplicas {
     dir: Option<PathBuf>,
     known: Mutex<BTreeMap<PartitionId, ReplicaId>>,
-    doubts: Mutex<BTreeMap<PartitionId, Doubts>>,
+    read_failures: Mutex<BTreeMap<PartitionId, ReadFailures>>,
 }
 
-/// How often the disk has refused to read what a replica has, and when it last did.
 #[derive(Clone, Copy)]
-struct Doubts {
+struct ReadFailures {
     replica: ReplicaId,
     count: u32,
     last: Instant,
 }
 
-impl Damage {
-    /// What was noted in that data directory; nothing if there is none.
+impl CorruptReplicas {
+    /// Loads the markers of the data directory, if there is one.
     ///
     /// # Errors
-    /// `Internal` if the notes cannot be read.
-    pub(crate) fn load(data_dir: Option<&Path>) -> Result<Damage> {
-        let dir = data_dir.map(|data_dir| data_dir.join(DAMAGED));
+    /// `Internal` if the markers cannot be read.
+    pub(crate) fn load(data_dir: Option<&Path>) -> Result<CorruptReplicas> {
+        let dir = data_dir.map(|data_dir| data_dir.join(MARKER_DIR));
         let known = match &dir {
             Some(dir) if dir.is_dir() => {
                 read(dir).map_err(|error| error.with("directory", dir.display()))?
             }
             _ => BTreeMap::new(),
         };
-        Ok(Damage { dir, known: Mutex::new(known), doubts: Mutex::default() })
+        Ok(CorruptReplicas { dir, known: Mutex::new(known), read_failures: Mutex::default() })
     }
 
-    /// The disk has refused to read what a replica has: whether that has happened often enough by now to
-    /// take it for damaged.
-    pub(crate) fn doubt(&self, partition: PartitionId, replica: ReplicaId, now: Instant) -> bool {
-        let mut all = self.doubts.lock();
-        let first = Doubts { replica, count: 1, last: now };
-        let doubts = all.entry(partition).or_insert(first);
-        let since = now.saturating_duration_since(doubts.last);
-        if doubts.replica != replica || since > LONG_AGO {
-            *doubts = first;
-        } else if since >= APART {
-            *doubts = Doubts { replica, count: doubts.count + 1, last: now };
+    /// Records a read failure, and returns whether the replica now counts as corrupt.
+    pub(crate) fn record_read_failure(
+        &self,
+        partition: PartitionId,
+        replica: ReplicaId,
+        now: Instant,
+    ) -> bool {
+        let mut all = self.read_failures.lock();
+        let first = ReadFailures { replica, count: 1, last: now };
+        let read_failures = all.entry(partition).or_insert(first);
+        let since = now.saturating_duration_since(read_failures.last);
+        if read_failures.replica != replica || since > FAILURE_EXPIRY {
+            *read_failures = first;
+        } else if since >= MIN_FAILURE_GAP {
+            *read_failures = ReadFailures { replica, count: read_failures.count + 1, last: now };
         }
-        doubts.count >= DOUBTS
+        read_failures.count >= MAX_READ_FAILURES
     }
 
-    /// Notes, durably, that a replica is damaged. Blocks.
+    /// Durably marks a replica as corrupt. Blocks.
     ///
     /// # Errors
-    /// `StorageFull`, `Internal`; it is known all the same, as long as this process lives.
-    pub(crate) fn note(&self, partition: PartitionId, replica: ReplicaId) -> Result<()> {
+    /// `StorageFull`, `Internal`. The replica is still marked in memory.
+    pub(crate) fn mark(&self, partition: PartitionId, replica: ReplicaId) -> Result<()> {
         self.known.lock().insert(partition, replica);
         let Some(dir) = &self.dir else { return Ok(()) };
         let written = || {
@@ -90,36 +92,39 @@ impl Damage {
         written().map_err(|error| Error::from(error).with("directory", dir.display()))
     }
 
-    /// Notes what was found when the state was looked through. Blocks.
+    /// Records corruption that a salvage has found. Blocks.
     ///
     /// # Errors
-    /// The damage itself, if it is the metadata group's: without the map the node is nothing. Else as
-    /// [`note`](Damage::note).
-    pub(crate) fn salvaged(&self, group: GroupId, replica: ReplicaId, damage: Error) -> Result<()> {
+    /// The given error for the metadata group, without which the node cannot run; otherwise as [`Self::mark`].
+    pub(crate) fn salvaged(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        corruption: Error,
+    ) -> Result<()> {
         match group {
             GroupId::Partition(partition) => {
-                tracing::error!(%partition, %replica, error = %damage, "replica is corrupt");
-                self.note(partition, replica)
+                tracing::error!(%partition, %replica, error = %corruption, "replica is corrupt");
+                self.mark(partition, replica)
             }
-            GroupId::Metadata => Err(damage),
+            GroupId::Metadata => Err(corruption),
         }
     }
 
-    /// The replica of that partition that is damaged, if one is.
-    pub(crate) fn of(&self, partition: PartitionId) -> Option<ReplicaId> {
+    /// The partition's corrupt replica, if any.
+    pub(crate) fn get(&self, partition: PartitionId) -> Option<ReplicaId> {
         self.known.lock().get(&partition).copied()
     }
 
-    /// All that is damaged.
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, ReplicaId> {
         self.known.lock().clone()
     }
 
-    /// Forgets a replica that has been replaced. Blocks.
+    /// Removes the marker of a replaced replica. Blocks.
     ///
     /// # Errors
-    /// `Internal`; it is forgotten all the same, until the next start.
-    pub(crate) fn forget(&self, partition: PartitionId) -> Result<()> {
+    /// `Internal`. The replica is still unmarked until the next start.
+    pub(crate) fn unmark(&self, partition: PartitionId) -> Result<()> {
         let Some(replica) = self.known.lock().remove(&partition) else { return Ok(()) };
         let Some(dir) = &self.dir else { return Ok(()) };
         let path = path(dir, partition, replica);
@@ -132,10 +137,10 @@ impl Damage {
     }
 }
 
-/// What the notes in that folder speak of.
+/// Reads the markers in a directory.
 ///
 /// # Errors
-/// `Corruption` for a file that is no note; `Internal`.
+/// `Corruption` for a file that is not a marker; `Internal`.
 pub(crate) fn read(dir: &Path) -> Result<BTreeMap<PartitionId, ReplicaId>> {
     let mut known = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
@@ -168,37 +173,40 @@ mod tests {
     const P: PartitionId = PartitionId(7);
 
     #[test]
-    fn what_is_noted_is_known_after_a_restart_until_it_is_forgotten() {
+    fn markers_survive_a_restart_until_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let damage = Damage::load(Some(dir.path())).unwrap();
-        assert_eq!(damage.of(P), None);
-        damage.note(P, ReplicaId(30)).unwrap();
-        damage.note(PartitionId(8), ReplicaId(31)).unwrap();
-        let again = Damage::load(Some(dir.path())).unwrap();
-        assert_eq!(again.of(P), Some(ReplicaId(30)));
+        let corruption = CorruptReplicas::load(Some(dir.path())).unwrap();
+        assert_eq!(corruption.get(P), None);
+        corruption.mark(P, ReplicaId(30)).unwrap();
+        corruption.mark(PartitionId(8), ReplicaId(31)).unwrap();
+        let again = CorruptReplicas::load(Some(dir.path())).unwrap();
+        assert_eq!(again.get(P), Some(ReplicaId(30)));
         assert_eq!(again.all().len(), 2);
-        again.forget(P).unwrap();
-        assert_eq!(Damage::load(Some(dir.path())).unwrap().of(P), None);
-        // And without a directory, as long as the process lives.
-        let memory = Damage::load(None).unwrap();
-        memory.note(P, ReplicaId(30)).unwrap();
-        assert_eq!(memory.of(P), Some(ReplicaId(30)));
+        again.unmark(P).unwrap();
+        assert_eq!(CorruptReplicas::load(Some(dir.path())).unwrap().get(P), None);
+        // Without a directory, markers are kept in memory.
+        let memory = CorruptReplicas::load(None).unwrap();
+        memory.mark(P, ReplicaId(30)).unwrap();
+        assert_eq!(memory.get(P), Some(ReplicaId(30)));
     }
 
     #[test]
-    fn a_disk_that_refuses_for_a_moment_is_no_damage() {
-        let damage = Damage::load(None).unwrap();
+    fn a_transient_read_failure_is_not_corruption() {
+        let corruption = CorruptReplicas::load(None).unwrap();
         let (one, other) = (ReplicaId(30), ReplicaId(31));
         let mut now = Instant::now();
         for _ in 0..100 {
-            assert!(!damage.doubt(P, one, now), "at the same time");
+            assert!(!corruption.record_read_failure(P, one, now), "at the same time");
         }
-        now += APART;
-        assert!(!damage.doubt(P, one, now));
-        assert!(!damage.doubt(PartitionId(8), one, now), "another partition");
-        assert!(damage.doubt(P, one, now + APART), "again and again");
-        assert!(!damage.doubt(P, other, now + APART), "its successor");
-        assert!(!damage.doubt(P, other, now + APART * 2));
-        assert!(!damage.doubt(P, other, now + APART * 3 + LONG_AGO), "long ago");
+        now += MIN_FAILURE_GAP;
+        assert!(!corruption.record_read_failure(P, one, now));
+        assert!(!corruption.record_read_failure(PartitionId(8), one, now), "another partition");
+        assert!(corruption.record_read_failure(P, one, now + MIN_FAILURE_GAP), "third failure");
+        assert!(!corruption.record_read_failure(P, other, now + MIN_FAILURE_GAP), "its successor");
+        assert!(!corruption.record_read_failure(P, other, now + MIN_FAILURE_GAP * 2));
+        assert!(
+            !corruption.record_read_failure(P, other, now + MIN_FAILURE_GAP * 3 + FAILURE_EXPIRY),
+            "the count has expired"
+        );
     }
 }

@@ -6,7 +6,7 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::corruption::DAMAGED;
+use super::corruption::MARKER_DIR;
 use super::identity::{self, Identity};
 use super::network;
 use super::space::{RESERVE, is_reserve};
@@ -29,9 +29,9 @@ const REVOCATIONS: &str = "distkv-revocations.crl";
 
 /// The subdirectories whose contents belong to the node.
 pub(crate) const SUBDIRECTORIES: [&str; 6] =
-    [LOG, STATE, SNAPSHOTS, DAMAGED, "state.salvaged", "state.damaged"];
+    [LOG, STATE, SNAPSHOTS, MARKER_DIR, "state.salvaged", "state.damaged"];
 
-/// A data directory that no other process uses as long as this lives.
+/// An exclusively locked data directory.
 pub(crate) struct Directory {
     path: PathBuf,
     writable: bool,
@@ -54,37 +54,36 @@ pub(super) fn inherit_owners(dir: &Path) {
 }
 
 impl Directory {
-    /// Makes the directory if need be, and locks it.
+    /// Creates the directory if necessary, and locks it.
     ///
     /// # Errors
-    /// `InvalidArgument` if another process uses it or it cannot be made, `StorageFull`.
+    /// `InvalidArgument` if another process uses it or it cannot be created, `StorageFull`.
     pub(crate) fn lock(path: &Path) -> Result<Directory> {
         let path = &create(path)?;
         let unusable = |error| unusable(error, path);
         check_collisions(path)?;
         let lock = LockFile::new(private_file().open(path.join(LOCK)).map_err(unusable)?);
         inherit_owner(&path.join(LOCK));
-        take(&lock, path)?;
-        // What a crash has left there may have its name in memory only, as an identity that was just written.
+        try_lock(&lock, path)?;
+        // After a crash, directory entries such as a new identity file may not be durable yet.
         File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
         Ok(Directory { path: path.to_owned(), writable: true, _lock: lock })
     }
 
-    /// Keeps processes from using the directory while it is looked at, without changing it. One that no
-    /// process has ever used has nothing to hold.
+    /// Locks the directory without modifying it. Returns `None` if it has no lock file.
     ///
     /// # Errors
     /// `InvalidArgument` if there is no such directory, or a process uses it.
     #[cfg(feature = "rocksdb")]
-    pub(crate) fn hold(path: &Path) -> Result<Option<Directory>> {
+    pub(crate) fn lock_read_only(path: &Path) -> Result<Option<Directory>> {
         if !path.is_dir() {
-            return Err(Error::new(Kind::InvalidArgument, "there is no such data directory")
+            return Err(Error::invalid_argument("there is no such data directory")
                 .with("data_dir", path.display()));
         }
         match File::open(path.join(LOCK)) {
             Ok(lock) => {
                 let lock = LockFile::new(lock);
-                take(&lock, path)?;
+                try_lock(&lock, path)?;
                 Ok(Some(Directory { path: path.to_owned(), writable: false, _lock: lock }))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -103,13 +102,13 @@ impl Directory {
             return Ok(());
         }
         let message = "a restore into the data directory was interrupted; run it again, or delete the directory";
-        Err(Error::new(Kind::InvalidArgument, message).with("data_dir", self.path.display()))
+        Err(Error::invalid_argument(message).with("data_dir", self.path.display()))
     }
 
     /// Keeps a forgotten option from opening a secured store to everyone.
     ///
     /// # Errors
-    /// `InvalidArgument` if the node last required TLS and would now serve plaintext without being told to.
+    /// `InvalidArgument` if the node last required TLS and would now serve plaintext without an explicit option.
     pub(crate) fn check_tls(&self, options: &NodeOptions) -> Result<()> {
         if options.tls.is_enabled()
             || options.allow_plaintext
@@ -119,7 +118,7 @@ impl Directory {
             return Ok(());
         }
         let message = "this node or the source of its backup last ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
-        Err(Error::new(Kind::InvalidArgument, message).with("data_dir", self.path.display()))
+        Err(Error::invalid_argument(message).with("data_dir", self.path.display()))
     }
 
     /// Records whether the node requires TLS. Blocks.
@@ -154,15 +153,15 @@ impl Directory {
         for name in SUBDIRECTORIES.into_iter().filter(|name| self.path.join(name).exists()) {
             let path = self.path.join(name);
             fs::rename(&path, self.path.join(format!("{name}.old-{node}")))
-                .map_err(|error| Error::new(Kind::InvalidArgument, "the old copy cannot be renamed; empty the data directory and start the node with addresses to join").with("directory", path.display()).because(error))?;
+                .map_err(|error| Error::invalid_argument("the old copy cannot be renamed; empty the data directory and start the node with addresses to join").with("directory", path.display()).because(error))?;
         }
         Ok(File::open(&self.path)?.sync_all()?)
     }
 }
 
-/// Makes a data directory if it is missing, and returns its resolved path.
+/// Creates a data directory if it is missing, and returns its resolved path.
 pub(super) fn create(path: &Path) -> Result<PathBuf> {
-    make_durable(path).and_then(|()| resolve(path)).map_err(|error| unusable(error, path))
+    create_durably(path).and_then(|()| resolve(path)).map_err(|error| unusable(error, path))
 }
 
 /// The resolved path of the file in which a node saves its revocation lists. Blocks.
@@ -180,31 +179,30 @@ pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
     let error = Error::from(error);
     match error.kind() {
         Kind::StorageFull => error,
-        _ => Error::new(Kind::InvalidArgument, message).because(error),
+        _ => Error::invalid_argument(message).because(error),
     }
     .with("data_dir", path.display())
 }
 
-/// Makes a directory and those above it, as far as they are not there, and their names durable: a node
-/// whose directory a power failure takes away would begin as another one.
-fn make_durable(path: &Path) -> std::io::Result<()> {
+/// Durably creates a directory and its parents. A node that lost it in a power failure would restart with a new id.
+fn create_durably(path: &Path) -> std::io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
-    let above = match path.parent() {
-        Some(above) if !above.as_os_str().is_empty() => above,
+    let parent = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    make_durable(above)?;
+    create_durably(parent)?;
     match create_private_dir(path) {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
         made => made?,
     }
-    File::open(above)?.sync_all()
+    File::open(parent)?.sync_all()
 }
 
 /// The absolute path of a directory, without symbolic links. Links into another mount namespace, such as
-/// `/proc/PID/root`, do not lead where they read, and are kept.
+/// `/proc/PID/root`, do not resolve to their target text, and are kept.
 fn resolve(path: &Path) -> std::io::Result<PathBuf> {
     let inode = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
     if !path.is_dir() {
@@ -216,7 +214,7 @@ fn resolve(path: &Path) -> std::io::Result<PathBuf> {
     }
 }
 
-fn take(lock: &File, path: &Path) -> Result<()> {
+fn try_lock(lock: &File, path: &Path) -> Result<()> {
     lock.try_lock().map_err(|error| {
         match error {
             TryLockError::WouldBlock => {
@@ -226,13 +224,11 @@ fn take(lock: &File, path: &Path) -> Result<()> {
                     "in use by another process"
                 };
                 let remedy = "close the node or the shared clients that use it, or choose another directory, or open it as a shared store everywhere (shared=True, open_shared)";
-                Error::new(
-                    Kind::InvalidArgument,
-                    format!("the data directory is {cause}; {remedy}"),
+                Error::invalid_argument(format!("the data directory is {cause}; {remedy}"),
                 )
             }
             TryLockError::Error(error) => {
-                Error::new(Kind::InvalidArgument, "the data directory cannot be used")
+                Error::invalid_argument("the data directory cannot be used")
                     .because(error)
             }
         }
@@ -263,7 +259,7 @@ pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
             LOCK => dir.join(name).is_file(),
             _ => dir.join(name).is_dir(),
         };
-        [RESERVE, LOCK, SNAPSHOTS, DAMAGED].into_iter().find(|name| exists(name) && !fits(name))
+        [RESERVE, LOCK, SNAPSHOTS, MARKER_DIR].into_iter().find(|name| exists(name) && !fits(name))
     } else {
         let files =
             [identity::NAME, "identity.new", RESERVE, PEERS, "distkv-peers.new", network::NAME]
@@ -273,9 +269,7 @@ pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
         occupied.chain(files).find(|name| exists(name))
     };
     collision.map_or(Ok(()), |name| {
-        Err(Error::new(
-            Kind::InvalidArgument,
-            "the data directory holds a file that distkv did not create, under a name that it needs; \
+        Err(Error::invalid_argument("the data directory holds a file that distkv did not create, under a name that it needs; \
              move the file or choose another directory",
         )
         .with("file", dir.join(name).display()))
@@ -306,7 +300,7 @@ impl LayoutGuard {
     /// `Corruption`.
     pub(crate) fn check(&self) -> Result<()> {
         self.pinned.iter().try_for_each(PinnedPath::check)?;
-        // A listing can miss a segment that is renamed meanwhile, so ask twice.
+        // A listing can miss a segment that is renamed meanwhile, so check twice.
         let emptied = (0..2).all(|_| matches!(wal::is_established(&self.log), Ok(false)));
         if emptied { Err(PinnedPath::lost(&self.log)) } else { Ok(()) }
     }

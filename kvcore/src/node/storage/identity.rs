@@ -8,32 +8,31 @@ use serde::{Deserialize, Serialize};
 use crate::types::config::ClusterConfig;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::os::replace_file;
-use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
+use crate::types::{ClusterId, Environment, Error, Kind, NodeId, ReplicaId, Result};
 
 /// The version of the file at feature level 0. Each level adds one.
 const FORMAT: u32 = 1;
 pub(crate) const NAME: &str = "identity.json";
 
-/// The node's identity, and its place in a cluster once it has one.
+/// The node's id, and its membership once it has joined a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) node: NodeId,
-    pub(crate) place: Option<Place>,
+    pub(crate) membership: Option<ClusterMembership>,
 }
 
-/// A place in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ClusterMembership {
     pub(crate) cluster: ClusterId,
     /// This node's replica of the metadata group.
     pub(crate) metadata: ReplicaId,
-    /// Set on the founder: what the cluster is founded with, in case the founding was interrupted.
-    pub(crate) founding: Option<ClusterConfig>,
+    /// On the bootstrap node: the initial configuration, to resume an interrupted bootstrap.
+    pub(crate) bootstrap: Option<ClusterConfig>,
     /// The feature level that a version must support to open the directory.
     pub(crate) level: FeatureLevel,
 }
 
-/// The file: people read it, so ids are in the form they are shown in.
+/// The file format. Ids use their display form for readability.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {
@@ -50,10 +49,10 @@ struct Version {
 }
 
 impl Identity {
-    /// A new node, of no cluster yet.
-    pub(crate) fn new(seam: &Seam) -> Identity {
+    /// A random id without a membership.
+    pub(crate) fn new(env: &Environment) -> Identity {
         // 0 means "no node" on the wire.
-        Identity { node: NodeId(seam.entropy.next_u64().max(1)), place: None }
+        Identity { node: NodeId(env.entropy.next_u64().max(1)), membership: None }
     }
 
     /// Reads the identity in a directory, if there is one.
@@ -70,17 +69,18 @@ impl Identity {
         parse(&bytes).map(Some).map_err(|error| error.with("file", path.display()))
     }
 
-    /// Writes the identity, whole or not at all, and durably.
+    /// Writes the identity atomically and durably.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
     pub(crate) fn save(&self, dir: &Path) -> Result<()> {
         let stored = Stored {
-            format: FORMAT + self.place.as_ref().map_or(0, |place| u32::from(place.level)),
+            format: FORMAT
+                + self.membership.as_ref().map_or(0, |membership| u32::from(membership.level)),
             node: self.node.to_string(),
-            cluster: self.place.as_ref().map(|place| place.cluster.to_string()),
-            metadata_replica: self.place.as_ref().map(|place| place.metadata.0),
-            founding: self.place.as_ref().and_then(|place| place.founding.clone()),
+            cluster: self.membership.as_ref().map(|membership| membership.cluster.to_string()),
+            metadata_replica: self.membership.as_ref().map(|membership| membership.metadata.0),
+            founding: self.membership.as_ref().and_then(|membership| membership.bootstrap.clone()),
         };
         let mut bytes = serde_json::to_vec_pretty(&stored)
             .map_err(|error| Error::internal("identity cannot be encoded").because(error))?;
@@ -91,15 +91,15 @@ impl Identity {
 }
 
 fn parse(bytes: &[u8]) -> Result<Identity> {
-    let damaged = || {
+    let corrupt = || {
         Error::new(
             Kind::Corruption,
             "the node's identity does not parse; if distkv did not create this file, move it or choose another directory",
         )
     };
-    // The version first, and by itself: a newer file may have fields that are not known here.
+    // Parse the version alone first: a newer file may have unknown fields.
     let Version { format } =
-        serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
+        serde_json::from_slice(bytes).map_err(|error| corrupt().because(error))?;
     let Ok(level) = level::known(format.wrapping_sub(FORMAT)) else {
         return Err(Error::new(
             Kind::Unsupported,
@@ -108,19 +108,19 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
         .with("format", format)
         .with("known", FORMAT + u32::from(level::SUPPORTED)));
     };
-    let stored: Stored = serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
-    let node = stored.node.parse().map_err(|error| damaged().because(error))?;
-    let place = match (stored.cluster, stored.metadata_replica) {
+    let stored: Stored = serde_json::from_slice(bytes).map_err(|error| corrupt().because(error))?;
+    let node = stored.node.parse().map_err(|error| corrupt().because(error))?;
+    let membership = match (stored.cluster, stored.metadata_replica) {
         (None, None) => None,
-        (Some(cluster), Some(metadata)) => Some(Place {
-            cluster: cluster.parse().map_err(|error| damaged().because(error))?,
+        (Some(cluster), Some(metadata)) => Some(ClusterMembership {
+            cluster: cluster.parse().map_err(|error| corrupt().because(error))?,
             metadata: ReplicaId(metadata),
-            founding: stored.founding,
+            bootstrap: stored.founding,
             level,
         }),
-        _ => return Err(damaged()),
+        _ => return Err(corrupt()),
     };
-    Ok(Identity { node, place })
+    Ok(Identity { node, membership })
 }
 
 #[cfg(test)]
@@ -128,23 +128,28 @@ mod tests {
     use super::*;
 
     fn identity() -> Identity {
-        let founding = Some(ClusterConfig::default());
-        let place = Place { cluster: ClusterId(5), metadata: ReplicaId(1), founding, level: 0 };
-        Identity { node: NodeId(9), place: Some(place) }
+        let bootstrap = Some(ClusterConfig::default());
+        let membership = ClusterMembership {
+            cluster: ClusterId(5),
+            metadata: ReplicaId(1),
+            bootstrap,
+            level: 0,
+        };
+        Identity { node: NodeId(9), membership: Some(membership) }
     }
 
     #[test]
     fn reads_back_what_was_saved() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), None);
-        for identity in [Identity { place: None, ..identity() }, identity()] {
+        for identity in [Identity { membership: None, ..identity() }, identity()] {
             identity.save(dir.path()).unwrap();
             assert_eq!(Identity::load(dir.path()).unwrap(), Some(identity));
         }
     }
 
     #[test]
-    fn damage_and_newer_versions_are_refused() {
+    fn corrupt_files_and_newer_versions_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         identity().save(dir.path()).unwrap();
         let path = dir.path().join(NAME);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::corruption::{self, DAMAGED};
+use super::corruption::{self, MARKER_DIR};
 use super::directory::{Directory, LOG, SNAPSHOTS, STATE, check_collisions};
 use super::identity::Identity;
 use crate::engine::{Family, RocksEngine, StoppedEngine, View, keys};
@@ -105,8 +105,8 @@ pub struct StoredReplica {
 /// `Unsupported` if a newer version wrote it, or `Internal`. Corruption is reported in the
 /// findings, not as an error.
 pub fn inspect(dir: &Path, thorough: bool) -> Result<Inspection> {
-    let held = Directory::hold(dir)?;
-    held.iter().try_for_each(Directory::check_restored)?;
+    let lock = Directory::lock_read_only(dir)?;
+    lock.iter().try_for_each(Directory::check_restored)?;
     let mut inspection = Inspection { directory: dir.to_owned(), ..Inspection::default() };
     let metadata = inspection.identity(dir)?;
     let log = inspection.log(&dir.join(LOG), thorough)?;
@@ -117,7 +117,7 @@ pub fn inspect(dir: &Path, thorough: bool) -> Result<Inspection> {
     }
     inspection.logs_without_state(&log, &interrupted);
     inspection.check_metadata(metadata);
-    inspection.notes(&dir.join(DAMAGED))?;
+    inspection.corruption_markers(&dir.join(MARKER_DIR))?;
     let metadata_last = |replica: &StoredReplica| {
         let number = replica.group.rsplit(' ').next().and_then(|number| number.parse::<u32>().ok());
         (number.unwrap_or(u32::MAX), replica.replica)
@@ -131,8 +131,8 @@ impl Inspection {
         self.findings.push(error.to_string());
     }
 
-    /// Takes what was read, or what is wrong with it. What newer versions wrote is not judged.
-    fn take<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
+    /// Turns an error into a finding, except `Unsupported`: data from a newer version cannot be checked.
+    fn ok_or_finding<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
         match read {
             Ok(read) => Ok(Some(read)),
             Err(error) if error.kind() == Kind::Unsupported => Err(error),
@@ -143,9 +143,9 @@ impl Inspection {
         }
     }
 
-    /// The node's replica of the metadata group, if it has a place in a cluster.
+    /// Reads the identity, and returns the metadata replica's id if the node is a member.
     fn identity(&mut self, dir: &Path) -> Result<Option<u64>> {
-        let Some(identity) = self.take(Identity::load(dir))? else { return Ok(None) };
+        let Some(identity) = self.ok_or_finding(Identity::load(dir))? else { return Ok(None) };
         let Some(identity) = identity else {
             if dir.join(LOG).exists() || dir.join(STATE).exists() {
                 self.finding(&Error::new(
@@ -158,9 +158,9 @@ impl Inspection {
                 .with("directory", dir.display()));
         };
         self.node = Some(identity.node.to_string());
-        self.take(check_collisions(dir))?;
-        let Some(place) = identity.place else { return Ok(None) };
-        self.cluster = Some(place.cluster.to_string());
+        self.ok_or_finding(check_collisions(dir))?;
+        let Some(membership) = identity.membership else { return Ok(None) };
+        self.cluster = Some(membership.cluster.to_string());
         for part in [LOG, STATE] {
             if !dir.join(part).is_dir() {
                 let lost = Error::new(Kind::Corruption, "a required subdirectory is missing");
@@ -174,14 +174,14 @@ impl Inspection {
             );
         }
 
-        Ok(Some(place.metadata.0))
+        Ok(Some(membership.metadata.0))
     }
 
     fn log(&mut self, dir: &Path, thorough: bool) -> Result<Vec<GroupLog>> {
         if !dir.is_dir() {
             return Ok(Vec::new());
         }
-        let Some(log) = self.take(wal::inspect(dir))? else { return Ok(Vec::new()) };
+        let Some(log) = self.ok_or_finding(wal::inspect(dir))? else { return Ok(Vec::new()) };
         self.log = LogFiles {
             segments: log.segments,
             bytes: log.bytes,
@@ -190,8 +190,8 @@ impl Inspection {
             batches: log.batches,
             stamped: log.end != wal::End::Open,
         };
-        for damage in &log.damage {
-            self.finding(damage);
+        for corruption in &log.damage {
+            self.finding(corruption);
         }
         if thorough {
             for group in &log.groups {
@@ -205,7 +205,7 @@ impl Inspection {
                 let checked = checked.map_err(|error| {
                     error.with("group", group.tag.group).with("replica", group.tag.replica)
                 });
-                self.take(checked)?;
+                self.ok_or_finding(checked)?;
             }
         }
         Ok(log.groups)
@@ -215,7 +215,7 @@ impl Inspection {
         if !dir.is_dir() {
             return Ok(None);
         }
-        self.take(RocksEngine::open_read_only(dir))
+        self.ok_or_finding(RocksEngine::open_read_only(dir))
     }
 
     fn state(
@@ -226,25 +226,26 @@ impl Inspection {
         thorough: bool,
     ) -> Result<()> {
         for family in [Family::Data, Family::Meta] {
-            if let Some(files) = self.take(state.files(family))? {
+            if let Some(files) = self.ok_or_finding(state.files(family))? {
                 self.state.files += files.count;
                 self.state.bytes += files.bytes;
             }
             if thorough {
-                self.take(state.check(family))?;
+                self.ok_or_finding(state.check(family))?;
             }
         }
         let view = state.view();
-        let Some(stored) = self.take(keys::replicas(view.as_ref()))? else { return Ok(()) };
+        let Some(stored) = self.ok_or_finding(keys::replicas(view.as_ref()))? else {
+            return Ok(());
+        };
         for (group, _) in stored {
             let read = self.stored(view.as_ref(), group, log, interrupted);
-            self.take(read.map_err(|error| error.with("group", group)))?;
+            self.ok_or_finding(read.map_err(|error| error.with("group", group)))?;
         }
         Ok(())
     }
 
-    /// What is stored of a group, and whether it fits the log of its replica. A state that a snapshot is to replace
-    /// when the node starts may be half there.
+    /// Inspects a group's state and checks it against its log. It may be partial if a snapshot install is pending.
     fn stored(
         &mut self,
         view: &dyn View,
@@ -263,18 +264,20 @@ impl Inspection {
         };
         if let Some(log) = log {
             let described = describe(&mut replica, log);
-            self.take(described)?;
+            self.ok_or_finding(described)?;
         }
         let tag = Tag { group, replica: stored.replica };
         if let Some(snapshot) = interrupted.iter().find(|snapshot| snapshot.is_of(tag)) {
             self.replicas.push(replica);
-            return continues(snapshot.position, log);
+            return check_log_continuity(snapshot.position, log);
         }
         match group {
             GroupId::Metadata => drop(metadata::stored(view)?),
             GroupId::Partition(number) => {
                 let tally = partition::audit(view, number);
-                if let Some(tally) = self.take(tally.map_err(|e| e.with("group", group)))? {
+                if let Some(tally) =
+                    self.ok_or_finding(tally.map_err(|e| e.with("group", group)))?
+                {
                     replica.keys = tally.keys;
                     replica.bytes = tally.bytes;
                     replica.revision = tally.revision;
@@ -283,17 +286,18 @@ impl Inspection {
             }
         }
         self.replicas.push(replica);
-        continues(stored.applied, log).map_err(|error| error.with("replica", stored.replica))
+        check_log_continuity(stored.applied, log)
+            .map_err(|error| error.with("replica", stored.replica))
     }
 
-    /// Logs whose replicas have no state: of such as have just come, or have left and are to be deleted.
+    /// Adds the replicas that have a log but no state: new ones, and removed ones that await deletion.
     fn logs_without_state(&mut self, logs: &[GroupLog], interrupted: &[Interrupted]) {
-        // The state of a replica that has left goes before its log, but never all of the state.
+        // A removed replica's state is deleted before its log, but that never empties the engine.
         let empty = self.replicas.is_empty() && self.findings.is_empty();
         for log in logs {
             if empty
                 && !interrupted.iter().any(|snapshot| snapshot.is_of(log.tag))
-                && let Err(error) = continues(None, Some(log))
+                && let Err(error) = check_log_continuity(None, Some(log))
             {
                 self.finding(&error.with("group", log.tag.group));
             }
@@ -326,9 +330,9 @@ impl Inspection {
     }
 
     fn snapshots(&mut self, dir: &Path) -> Result<Vec<Interrupted>> {
-        let mut sound = Vec::new();
+        let mut valid = Vec::new();
         for interrupted in verify::interrupted(dir)? {
-            if let Some(interrupted) = self.take(interrupted)? {
+            if let Some(interrupted) = self.ok_or_finding(interrupted)? {
                 self.interrupted.push(format!(
                     "{}: {} files, {} bytes, up to index {}",
                     interrupted.folder.display(),
@@ -336,25 +340,25 @@ impl Inspection {
                     interrupted.bytes,
                     interrupted.position.map_or(0, |position| position.index)
                 ));
-                sound.push(interrupted);
+                valid.push(interrupted);
             }
         }
-        Ok(sound)
+        Ok(valid)
     }
 
-    fn notes(&mut self, dir: &Path) -> Result<()> {
+    fn corruption_markers(&mut self, dir: &Path) -> Result<()> {
         if !dir.is_dir() {
             return Ok(());
         }
-        let Some(damaged) = self.take(corruption::read(dir))? else { return Ok(()) };
-        for (partition, replica) in damaged {
+        let Some(corrupt) = self.ok_or_finding(corruption::read(dir))? else { return Ok(()) };
+        for (partition, replica) in corrupt {
             self.damaged.push(format!("partition {partition} replica {replica}"));
         }
         Ok(())
     }
 }
 
-/// What a log says of its replica.
+/// Fills in the fields that come from the log.
 fn describe(replica: &mut StoredReplica, log: &GroupLog) -> Result<()> {
     let index = |position: &Position| position.index;
     replica.purged = log.purged.as_ref().map(index);
@@ -370,8 +374,8 @@ fn describe(replica: &mut StoredReplica, log: &GroupLog) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the log has everything behind what is applied: all that is missing there is lost.
-fn continues(applied: Option<Position>, log: Option<&GroupLog>) -> Result<()> {
+/// Checks that no entry after the applied index has been purged, which would be data loss.
+fn check_log_continuity(applied: Option<Position>, log: Option<&GroupLog>) -> Result<()> {
     let Some(log) =
         log.filter(|log| log.last.is_some() || log.vote.is_some() || log.purged.is_some())
     else {

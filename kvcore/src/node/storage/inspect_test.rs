@@ -9,9 +9,9 @@ use crate::types::config::{Founding, NodeConfig};
 /// A directory of a node that has stopped, with keys in all of its partitions.
 fn stopped() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let founding = Founding { partitions: Some(4), ..Founding::default() };
+    let bootstrap = Founding { partitions: Some(4), ..Founding::default() };
     let data_dir = Some(dir.path().join("node"));
-    let node = Node::start(NodeConfig { data_dir, founding, ..NodeConfig::default() });
+    let node = Node::start(NodeConfig { data_dir, founding: bootstrap, ..NodeConfig::default() });
     let node = node.wait().unwrap();
     let client = node.client().unwrap();
     for number in 0..100_u32 {
@@ -44,7 +44,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_sound_directory_is_told_in_full_and_left_as_it_is() {
+fn a_healthy_directory_is_fully_reported_and_not_modified() {
     let dir = stopped();
     let dir = dir.path().join("node");
     let before = contents(&dir);
@@ -69,7 +69,7 @@ fn a_sound_directory_is_told_in_full_and_left_as_it_is() {
 }
 
 #[test]
-fn a_directory_in_use_is_left_alone() {
+fn a_directory_in_use_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = Some(dir.path().join("node"));
     let node = Node::start(NodeConfig { data_dir, ..NodeConfig::default() }).wait().unwrap();
@@ -80,7 +80,7 @@ fn a_directory_in_use_is_left_alone() {
 }
 
 #[test]
-fn what_is_no_data_directory_is_told_so() {
+fn a_missing_or_unused_directory_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let absent = inspect(&dir.path().join("absent"), true).unwrap_err();
     assert_eq!(absent.kind(), Kind::InvalidArgument);
@@ -88,17 +88,17 @@ fn what_is_no_data_directory_is_told_so() {
 }
 
 #[test]
-fn damage_anywhere_is_found_and_named() {
-    let whole = stopped();
-    let node = whole.path().join("node");
-    let damaged = |damage: &dyn Fn(&Path)| {
+fn corruption_in_any_file_is_reported() {
+    let intact = stopped();
+    let node = intact.path().join("node");
+    let findings_after = |corrupt: &dyn Fn(&Path)| {
         let copy = tempfile::tempdir().unwrap();
         for (path, bytes) in contents(&node) {
             let to = copy.path().join(path.strip_prefix(&node).unwrap());
             fs::create_dir_all(to.parent().unwrap()).unwrap();
             fs::write(to, bytes).unwrap();
         }
-        damage(copy.path());
+        corrupt(copy.path());
         let inspection = inspect(copy.path(), true).unwrap();
         assert!(!inspection.findings.is_empty());
         inspection.findings.join("\n")
@@ -108,30 +108,31 @@ fn damage_anywhere_is_found_and_named() {
         bytes[at] ^= 0x10;
         fs::write(path, bytes).unwrap();
     };
-    let segment = damaged(&|dir| flip(&files(dir, "log")[0], 520));
+    let segment = findings_after(&|dir| flip(&files(dir, "log")[0], 520));
     assert!(segment.contains(".log") && segment.contains("offset=`"), "{segment}");
-    let table = damaged(&|dir| flip(&files(&dir.join(STATE), "sst")[0], 10));
+    let table = findings_after(&|dir| flip(&files(&dir.join(STATE), "sst")[0], 10));
     assert!(table.contains(".sst"), "{table}");
-    let missing = damaged(&|dir| fs::remove_file(&files(&dir.join(STATE), "sst")[0]).unwrap());
+    let missing =
+        findings_after(&|dir| fs::remove_file(&files(&dir.join(STATE), "sst")[0]).unwrap());
     assert!(missing.contains(".sst"), "{missing}");
-    let identity = damaged(&|dir| flip(&dir.join("identity.json"), 0));
+    let identity = findings_after(&|dir| flip(&dir.join("identity.json"), 0));
     assert!(identity.contains("identity"), "{identity}");
-    let nobody = damaged(&|dir| fs::remove_file(dir.join("identity.json")).unwrap());
-    assert!(nobody.contains("lost its identity"), "{nobody}");
-    let no_log = damaged(&|dir| fs::remove_dir_all(dir.join(LOG)).unwrap());
+    let no_identity = findings_after(&|dir| fs::remove_file(dir.join("identity.json")).unwrap());
+    assert!(no_identity.contains("lost its identity"), "{no_identity}");
+    let no_log = findings_after(&|dir| fs::remove_dir_all(dir.join(LOG)).unwrap());
     assert!(no_log.contains("subdirectory is missing") && no_log.contains("no log"), "{no_log}");
-    let no_state = damaged(&|dir| fs::remove_dir_all(dir.join(STATE)).unwrap());
+    let no_state = findings_after(&|dir| fs::remove_dir_all(dir.join(STATE)).unwrap());
     assert!(no_state.contains("subdirectory is missing"), "{no_state}");
-    let mark = damaged(&|dir| {
+    let marker = findings_after(&|dir| {
         let folder = dir.join(SNAPSHOTS).join("in-1-5");
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("mark"), b"nonsense").unwrap();
     });
-    assert!(mark.contains("mark"), "{mark}");
+    assert!(marker.contains("mark"), "{marker}");
 }
 
 #[test]
-fn a_log_that_has_forgotten_too_much_is_found() {
+fn a_log_purged_beyond_the_applied_index_is_detected() {
     let at = |index| Some(Position { term: 1, index });
     let tag = wal::Tag { group: GroupId::Metadata, replica: crate::types::ReplicaId(1) };
     let log = |purged| GroupLog {
@@ -144,11 +145,12 @@ fn a_log_that_has_forgotten_too_much_is_found() {
         vote: None,
         committed: None,
     };
-    continues(at(5), Some(&log(at(5)))).unwrap();
-    continues(at(5), Some(&log(at(3)))).unwrap();
-    continues(None, Some(&log(None))).unwrap();
-    continues(None, None).unwrap();
-    assert_eq!(continues(at(5), Some(&log(at(6)))).unwrap_err().kind(), Kind::Corruption);
-    assert_eq!(continues(None, Some(&log(at(1)))).unwrap_err().kind(), Kind::Corruption);
-    assert_eq!(continues(at(5), None).unwrap_err().kind(), Kind::Corruption);
+    check_log_continuity(at(5), Some(&log(at(5)))).unwrap();
+    check_log_continuity(at(5), Some(&log(at(3)))).unwrap();
+    check_log_continuity(None, Some(&log(None))).unwrap();
+    check_log_continuity(None, None).unwrap();
+    for (applied, log) in [(at(5), Some(log(at(6)))), (None, Some(log(at(1)))), (at(5), None)] {
+        let error = check_log_continuity(applied, log.as_ref()).unwrap_err();
+        assert_eq!(error.kind(), Kind::Corruption);
+    }
 }

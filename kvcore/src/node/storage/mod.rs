@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 use prometheus::{Histogram, HistogramOpts, exponential_buckets};
 
+use self::corruption::CorruptReplicas;
 use self::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
 use self::identity::Identity;
 pub(crate) use self::options::has_single_file_state;
@@ -36,13 +37,13 @@ use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};
 use crate::types::config::StorageConfig;
 use crate::types::level::FeatureLevel;
-use crate::types::{Budget, Error, GroupId, Kind, ReplicaId, Result, Room};
+use crate::types::{Budget, Error, GroupId, Kind, MemoryPermit, ReplicaId, Result};
 use crate::wal::{self, Tag, Wal};
 
-/// A full log keeps one in so many bytes of a segment free of entries.
-const RESERVED: u64 = 8;
-/// A state that fails again so soon after it was opened anew is looked through.
-const AGAIN: Duration = Duration::from_secs(60);
+/// A full log keeps 1/N of a segment free of entries.
+const RESERVED_DIVISOR: u64 = 8;
+/// An engine that fails again this soon after a reopen is salvaged.
+const SALVAGE_WINDOW: Duration = Duration::from_secs(60);
 
 /// The logs and the state of a node.
 pub(super) struct Storage {
@@ -55,7 +56,7 @@ pub(super) struct Storage {
     pub(super) sync_seconds: Histogram,
     engine: Arc<dyn Engine>,
     staging: Staging,
-    /// When the state was last opened anew.
+    /// When the engine was last reopened.
     reopened: Mutex<Option<Instant>>,
     /// Held while `identity.json` is rewritten.
     identity: Mutex<()>,
@@ -66,14 +67,13 @@ enum Logs {
     Memory {
         logs: Mutex<HashMap<Tag, MemoryLog>>,
         engine: Arc<MemoryEngine>,
-        /// What writes that were let in may still add to the engine.
-        coming: Budget,
+        /// The bytes of admitted writes that are not applied yet.
+        incoming: Budget,
     },
 }
 
 impl Storage {
-    /// Opens what is in a directory, or begins with nothing in memory. `seed` is a random number. Blocks
-    /// while the log is read.
+    /// Opens a directory, or creates empty in-memory storage. `seed` is a random number. Blocks during log recovery.
     ///
     /// # Errors
     /// `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
@@ -87,18 +87,17 @@ impl Storage {
             .map_err(|error| Error::internal("cannot create a metric").because(error))?;
         let (logs, engine): (Logs, Arc<dyn Engine>) = match dir {
             None => {
-                // A replica that arrives may find here what other nodes let in for the partitions that they
-                // lead.
+                // Leave headroom for incoming replicas, next to the writes that leaders on other nodes admit.
                 let engine = Arc::new(MemoryEngine::new(memory_limit.saturating_mul(2)));
-                let coming = Budget::new(usize::MAX);
+                let incoming = Budget::new(usize::MAX);
                 let logs = Mutex::default();
-                (Logs::Memory { logs, engine: engine.clone(), coming }, engine)
+                (Logs::Memory { logs, engine: engine.clone(), incoming }, engine)
             }
             Some(dir) => {
                 let engine = open_state(&dir.join(STATE), config)?;
                 let wal =
                     Wal::open(&dir.join(LOG), wal_options(config, &log_sequence, &sync_seconds))?;
-                // Before the node is a member of anything: see `check`.
+                // Must happen before the node joins a cluster; see `check`.
                 wal.establish()?;
                 directory::inherit_owners(dir);
                 (Logs::Disk(wal), engine)
@@ -120,7 +119,6 @@ impl Storage {
         })
     }
 
-    /// The data directory, if there is one.
     pub(super) fn directory(&self) -> Option<&Path> {
         self.directory.as_deref()
     }
@@ -130,7 +128,7 @@ impl Storage {
     /// # Errors
     /// `Corruption`.
     pub(super) fn check_in_place(&self) -> Result<()> {
-        // The engine is always asked, so that it stops its compactions.
+        // The engine is always checked, so that it stops its compactions.
         self.guard.as_ref().map_or(Ok(()), LayoutGuard::check).and(self.engine.check_in_place())
     }
 
@@ -140,34 +138,29 @@ impl Storage {
     /// `Corruption`, `StorageFull`, `Internal`.
     pub(super) fn raise_level(&self, level: FeatureLevel) -> Result<()> {
         let Some(dir) = self.directory() else { return Ok(()) };
-        let _alone = self.identity.lock();
+        let _guard = self.identity.lock();
         self.check_in_place()?;
         let lost = || Error::new(Kind::Corruption, "the data directory has lost its identity file");
         let mut identity = Identity::load(dir)?.ok_or_else(lost)?;
-        let place = identity.place.as_mut().ok_or_else(lost)?;
-        place.level = place.level.max(level);
+        let membership = identity.membership.as_mut().ok_or_else(lost)?;
+        membership.level = membership.level.max(level);
         identity.save(dir)
     }
 
-    /// What the storage may take.
     pub(super) fn config(&self) -> &StorageConfig {
         &self.config
     }
 
-    /// Whether no replica keeps anything here.
-    ///
-    /// # Errors
-    /// The engine's.
+    /// Whether no replica has a log or state here.
     pub(super) fn is_empty(&self) -> Result<bool> {
         let view = self.engine.view()?;
         Ok(self.tags().is_empty() && keys::replicas(view.as_ref())?.is_empty())
     }
 
-    /// Checks that the directory of a member still has what it had: a member that began again with an
-    /// empty log would break the promises it made.
+    /// Checks that a member still has its log and state. With an empty log it would lose votes and acknowledged entries.
     ///
     /// # Errors
-    /// `Corruption` naming what is gone.
+    /// `Corruption` naming the missing part.
     pub(super) fn check(directory: &Directory) -> Result<()> {
         for part in [LOG, STATE] {
             let path = directory.path().join(part);
@@ -179,8 +172,7 @@ impl Storage {
                 .with("missing", path.display()));
             }
         }
-        // The folder may be there although what was in it is not: it may be where another file system was
-        // to be mounted.
+        // The directory may exist but be empty, like the mount point of an unmounted file system.
         let log = directory.path().join(LOG);
         if !wal::is_established(&log)? {
             return Err(Error::new(
@@ -200,7 +192,7 @@ impl Storage {
         self.staging.clone()
     }
 
-    /// The log of a replica; a new one if there is none.
+    /// Opens or creates a replica's log.
     pub(super) fn log(&self, tag: Tag) -> Result<LogStore> {
         match &*self.logs.read() {
             Logs::Disk(wal) => wal.log(tag).map(LogStore::disk),
@@ -210,8 +202,8 @@ impl Storage {
         }
     }
 
-    /// Removes the log of a replica that has left, and what has arrived for it.
-    pub(super) async fn forget(&self, tag: Tag) -> Result<()> {
+    /// Deletes a removed replica's log and incoming snapshots.
+    pub(super) async fn delete_log(&self, tag: Tag) -> Result<()> {
         self.staging.forget(tag)?;
         if let Logs::Memory { logs, .. } = &*self.logs.read() {
             logs.lock().remove(&tag);
@@ -220,7 +212,7 @@ impl Storage {
         self.log(tag)?.remove().await
     }
 
-    /// The logs there are.
+    /// The tags of all logs.
     pub(super) fn tags(&self) -> Vec<Tag> {
         match &*self.logs.read() {
             Logs::Disk(wal) => wal.tags(),
@@ -228,13 +220,12 @@ impl Storage {
         }
     }
 
-    /// Lets in one more write, which adds so many bytes to the state at most; asked before it is proposed,
-    /// because once it is agreed on every replica must take it. What comes back is to be kept until it is in
-    /// the state.
+    /// Admits a write that adds at most `bytes` to the state. Call it before proposing, because every replica must
+    /// apply a committed write. Keep the permit until the write is applied.
     ///
     /// # Errors
     /// `StorageFull`, `Overloaded`.
-    pub(super) fn admit(&self, bytes: usize) -> Result<Option<Room>> {
+    pub(super) fn admit(&self, bytes: usize) -> Result<Option<MemoryPermit>> {
         match &*self.logs.read() {
             Logs::Disk(wal) if wal.is_full() => Err(Error::new(
                 Kind::StorageFull,
@@ -244,26 +235,26 @@ impl Storage {
                 Err(Error::new(Kind::Overloaded, "the node's log write queue is full; retry later"))
             }
             Logs::Disk(_) => Ok(None),
-            Logs::Memory { engine, coming, .. } => {
-                let room = coming.take(bytes)?;
-                // What is written meanwhile counts twice for a moment, rather than not at all.
-                let (coming, held) = (coming.used(), engine.bytes());
-                if held.saturating_add(coming) as u64 > self.config.memory_limit {
+            Logs::Memory { engine, incoming, .. } => {
+                let permit = incoming.take(bytes)?;
+                // In this order, a concurrently applied write is counted twice rather than missed.
+                let (incoming, held) = (incoming.used(), engine.bytes());
+                if held.saturating_add(incoming) as u64 > self.config.memory_limit {
                     return Err(Error::new(
                         Kind::Overloaded,
                         "the node's memory is full; delete keys or raise memory_limit",
                     )
                     .with("bytes", held)
-                    .with("incoming_bytes", coming)
+                    .with("incoming_bytes", incoming)
                     .with("limit", self.config.memory_limit));
                 }
-                Ok(Some(room))
+                Ok(Some(permit))
             }
         }
     }
 
-    /// For a node in memory, the bytes that are free below its limit; else 0.
-    pub(super) fn memory_room(&self) -> u64 {
+    /// For an in-memory node, the free bytes below its limit; otherwise 0.
+    pub(super) fn free_memory(&self) -> u64 {
         let Logs::Memory { engine, .. } = &*self.logs.read() else { return 0 };
         self.config.memory_limit.saturating_sub(engine.bytes() as u64)
     }
@@ -324,21 +315,20 @@ impl Storage {
         wal.latency()
     }
 
-    /// Whether the log has no room for its next segment.
+    /// Whether the log has no space for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())
     }
 
-    /// What entries may still take, in bytes, of a log that gets no more segments: some is left to votes and
-    /// to what makes room.
-    pub(super) fn log_left(&self) -> u64 {
+    /// The bytes left for entries without a new segment. Some are reserved for votes and for records that free space.
+    pub(super) fn log_free_bytes(&self) -> u64 {
         match &*self.logs.read() {
-            Logs::Disk(wal) => wal.left().saturating_sub(wal.active_size() / RESERVED),
+            Logs::Disk(wal) => wal.left().saturating_sub(wal.active_size() / RESERVED_DIVISOR),
             Logs::Memory { .. } => u64::MAX,
         }
     }
 
-    /// Whose state is stored of a group, if there is one.
+    /// The replica that owns a group's stored state, if any.
     ///
     /// # Errors
     /// `Corruption`, `Internal`.
@@ -347,8 +337,8 @@ impl Storage {
         owner.as_deref().map(parse_owner).transpose()
     }
 
-    /// What all logs together take.
-    pub(super) fn log_weight(&self) -> Weight {
+    /// The total size of all logs.
+    pub(super) fn log_size(&self) -> Weight {
         match &*self.logs.read() {
             Logs::Disk(wal) => {
                 let usage = wal.usage();
@@ -364,8 +354,7 @@ impl Storage {
         }
     }
 
-    /// What log or state failed with for good, if one did: nothing is written any more until
-    /// [`reopen`](Storage::reopen).
+    /// The fatal error of the log or the engine, if any. Writes fail until [`reopen`](Storage::reopen).
     pub(super) fn failure(&self) -> Option<Error> {
         let log = match &*self.logs.read() {
             Logs::Disk(wal) => wal.failure(),
@@ -374,26 +363,36 @@ impl Storage {
         log.or_else(|| self.engine.failure())
     }
 
-    /// Opens anew what has failed, from what is on disk. Groups whose state is damaged are dropped: each is
-    /// told, with the replica that it belongs to, before. Blocks.
+    /// Runs [`reopen`](Storage::reopen) on a blocking thread, and marks corrupt replicas. Stop all replicas first.
+    pub(super) async fn recover(self: &Arc<Self>, corruption: &Arc<CorruptReplicas>) -> Result<()> {
+        let (storage, corruption) = (self.clone(), corruption.clone());
+        let reopened = tokio::task::spawn_blocking(move || {
+            storage.reopen(|group, replica, error| corruption.salvaged(group, replica, error))
+        });
+        reopened
+            .await
+            .map_err(|error| Error::internal("opening storage was interrupted").because(error))?
+    }
+
+    /// Reopens the failed log or engine. Groups with corrupt state are passed to `on_corrupt`, then dropped. Blocks.
     ///
     /// # Errors
-    /// `Unavailable` while anything of a replica is at work; what `damaged` fails with; else as [`open`](Storage::open). It can be tried again.
+    /// `Unavailable` while a group is locked, the callback's error, or as [`open`](Storage::open). It can be retried.
     pub(super) fn reopen(
         &self,
-        mut damaged: impl FnMut(GroupId, ReplicaId, Error) -> Result<()>,
+        mut on_corrupt: impl FnMut(GroupId, ReplicaId, Error) -> Result<()>,
     ) -> Result<()> {
         self.check_in_place()?;
-        self.staging.check_at_rest()?;
-        // A sector that cannot be read makes it fail again as soon as it is merged.
+        self.staging.check_unlocked()?;
+        // An unreadable sector fails the engine again as soon as compaction reaches it.
         let failure = self.engine.failure();
-        let again = self.reopened.lock().is_some_and(|when| when.elapsed() < AGAIN)
+        let again = self.reopened.lock().is_some_and(|when| when.elapsed() < SALVAGE_WINDOW)
             && failure.as_ref().is_some_and(|it| it.kind() != Kind::StorageFull);
         if failure.is_some() {
             self.staging.lost();
         }
         match failure {
-            // What is not open because opening failed has to be opened first.
+            // Salvage needs an open engine, so after a failed open, reopen first.
             Some(failure)
                 if (failure.kind() == Kind::Corruption || again) && self.engine.view().is_ok() =>
             {
@@ -401,13 +400,13 @@ impl Storage {
                 let groups: Vec<Ranges> =
                     stored.iter().map(|(group, _)| keys::stored(*group)).collect();
                 self.engine.salvage(&groups, &mut |number, error| match stored.get(number) {
-                    Some((group, owner)) => damaged(*group, *owner, error),
+                    Some((group, owner)) => on_corrupt(*group, *owner, error),
                     None => Err(Error::internal("salvage returned a group that was not requested")),
                 })?;
             }
             Some(_) => {
                 self.engine.reopen()?;
-                // What was being installed meanwhile is lost as well.
+                // Snapshot installs that ran meanwhile are lost too.
                 self.staging.lost();
                 *self.reopened.lock() = Some(Instant::now());
             }
@@ -418,9 +417,9 @@ impl Storage {
             _ => return Ok(()),
         };
         let Some(dir) = &self.directory else { return Ok(()) };
-        // It says once more what it failed with.
+        // Closing only repeats the known failure.
         drop(failed.close());
-        // Nobody waits for the lock while the log is read back.
+        // Recover the log without holding the lock.
         let opened = Wal::open(
             &dir.join(LOG),
             wal_options(&self.config, &self.log_sequence, &self.sync_seconds),
@@ -429,52 +428,51 @@ impl Storage {
         Ok(())
     }
 
-    /// Does away with what was kept of a damaged state, if anything was. Blocks as long as deleting files takes.
+    /// Deletes the retained copy of a corrupt state, if any. Blocks.
     ///
     /// # Errors
     /// `Internal`.
-    pub(super) fn forget_damaged(&self) -> Result<()> {
-        // Engines that keep everything in memory as well have no such thing.
+    pub(super) fn delete_corrupt_state(&self) -> Result<()> {
+        // Only RocksDB keeps such a copy.
         #[cfg(feature = "rocksdb")]
         if let Some(dir) = &self.directory {
-            crate::engine::forget_damaged(&dir.join(STATE))?;
+            crate::engine::remove_corrupt_database(&dir.join(STATE))?;
         }
         Ok(())
     }
 
-    /// The groups that are stored, and whose replicas they are. Where the state is too damaged to say so, the log
-    /// does: the newest replica of each group is the one.
+    /// The stored groups and their owners. If the state is too corrupt, uses each group's newest replica in the log.
     fn stored(&self) -> Result<Vec<(GroupId, ReplicaId)>> {
-        let told = keys::replicas(self.engine.view()?.as_ref()).and_then(|stored| {
+        let owners = keys::replicas(self.engine.view()?.as_ref()).and_then(|stored| {
             stored.iter().map(|(group, owner)| Ok((*group, parse_owner(owner)?))).collect()
         });
-        match (told, &*self.logs.read()) {
+        match (owners, &*self.logs.read()) {
             (Err(error), Logs::Disk(wal))
                 if error.kind() == Kind::Corruption || error.is_unreadable() =>
             {
                 tracing::warn!(%error, "cannot read the replica id from the stored state");
-                // In order, so that the newest is the one that stays.
+                // Tags are sorted, so the newest wins.
                 let newest = wal.tags().into_iter().map(|tag| (tag.group, tag.replica));
                 Ok(newest.collect::<BTreeMap<_, _>>().into_iter().collect())
             }
-            (told, _) => told,
+            (owners, _) => owners,
         }
     }
 
-    /// Ends the log although it has no room for what waits; [`close`](Storage::close) says so.
-    pub(super) fn end_log(&self) {
+    /// Stops the log although queued writes lack space; [`close`](Storage::close) reports the error.
+    pub(super) fn abort_log(&self) {
         if let Logs::Disk(wal) = &*self.logs.read() {
             wal.end();
         }
     }
 
-    /// Puts everything on disk and closes the log. Blocks.
+    /// Closes the log and flushes the engine. Blocks.
     pub(super) fn close(&self) -> Result<()> {
         let closed = match &*self.logs.read() {
             Logs::Disk(wal) => wal.close(),
             Logs::Memory { .. } => Ok(()),
         };
-        self.staging.settle(|| self.engine.flush()).and(closed)
+        self.staging.flush_installed(|| self.engine.flush()).and(closed)
     }
 }
 
@@ -497,7 +495,7 @@ mod tests {
     use crate::types::PartitionId;
 
     #[test]
-    fn a_directory_is_used_by_one_at_a_time() {
+    fn the_directory_lock_is_exclusive() {
         let dir = tempfile::tempdir().unwrap();
         let held = Directory::lock(dir.path()).unwrap();
         let error = Directory::lock(dir.path()).err().unwrap();
@@ -508,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_part_is_noticed() {
+    fn a_missing_log_or_state_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let held = Directory::lock(dir.path()).unwrap();
         fs::create_dir(dir.path().join(LOG)).unwrap();
@@ -517,7 +515,7 @@ mod tests {
         assert!(error.message().contains("state"));
         fs::create_dir(dir.path().join(STATE)).unwrap();
         let error = Storage::check(&held).unwrap_err();
-        assert_eq!(error.kind(), Kind::Corruption, "an empty log is none");
+        assert_eq!(error.kind(), Kind::Corruption, "an empty log counts as missing");
         assert!(error.message().contains("lost its log"), "{error}");
         fs::remove_dir(dir.path().join(STATE)).unwrap();
         drop(Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap());
@@ -525,19 +523,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_opened_anew_behind_the_back_of_who_is_at_work() {
+    fn reopen_fails_while_a_group_is_locked() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap();
-        let hold = storage.staging.hold(GroupId::Partition(PartitionId(3))).unwrap();
+        let lock = storage.staging.lock_group(GroupId::Partition(PartitionId(3))).unwrap();
         let refused = storage.reopen(|_, _, _| Ok(())).unwrap_err();
         assert_eq!(refused.kind(), Kind::Unavailable, "{refused}");
-        drop(hold);
+        drop(lock);
         storage.reopen(|_, _, _| Ok(())).unwrap();
         storage.close().unwrap();
     }
 
     #[test]
-    fn the_log_tells_whose_a_damaged_state_is() {
+    fn the_owner_of_a_corrupt_state_is_taken_from_the_log() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap();
         let group = GroupId::Partition(PartitionId(3));
@@ -559,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_no_directory() {
+    fn a_regular_file_is_rejected_as_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, b"x").unwrap();

@@ -15,13 +15,13 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::identity::Identity;
 use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig};
 use crate::types::os::{machine_id, replace_file};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 pub(crate) const NAME: &str = "distkv-network.json";
 
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Record {
-    /// Tells the directory from a copy.
+    /// Distinguishes the directory from a copy.
     origin: String,
     listen: String,
     advertise: Option<String>,
@@ -89,13 +89,15 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
     let Some((record, dir)) = dir.and_then(|dir| Some((load(&dir)?, dir))) else {
         return Ok(options);
     };
-    let Some(place) = Identity::load(&dir)?.and_then(|it| it.place) else { return Ok(options) };
+    let Some(membership) = Identity::load(&dir)?.and_then(|it| it.membership) else {
+        return Ok(options);
+    };
     let addressed = record.listen != DEFAULT_LISTEN || record.advertise.is_some();
     // A node that is started with the same default address as before may well have been moved.
     if (addressed || options.same_user_only) && record.origin != origin(&dir)? {
         let cause = "the data directory is a copy of a cluster member's, and would take that member's place; \
                      to move the member here, set listen; to read the copy, use `distkv salvage`";
-        return Err(Error::new(Kind::InvalidArgument, cause).with("data_dir", dir.display()));
+        return Err(Error::invalid_argument(cause).with("data_dir", dir.display()));
     }
     if !options.tls.is_enabled() && !options.allow_plaintext {
         (options.tls, options.allow_plaintext) = (record.tls, record.allow_plaintext);
@@ -112,6 +114,6 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
     options.drain_timeout = options.drain_timeout.or(record.drain_timeout);
     options.zone = options.zone.take().or(record.zone);
     options.leader_zone = options.leader_zone.or(record.leader_zone);
-    options.former.get_or_insert((place.cluster, Vec::new()));
+    options.former.get_or_insert((membership.cluster, Vec::new()));
     options.validate().map(|()| options)
 }

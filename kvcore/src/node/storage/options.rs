@@ -6,49 +6,49 @@ use std::sync::atomic::AtomicU64;
 
 use prometheus::Histogram;
 
-use crate::engine::{Engine, WholeEngine};
+use crate::engine::{Engine, SingleFileEngine};
 use crate::types::Result;
 use crate::types::config::StorageConfig;
 use crate::wal;
 
-/// The log keeps its newest entries in memory, up to one in so many bytes of the memory limit.
-const LOG_CACHE: u64 = 8;
-/// What was written lately gathers in tables of one in so many bytes of the memory limit. There are four of them at worst.
+/// The cache of recent log entries uses up to 1/N of the memory limit.
+const LOG_CACHE_DIVISOR: u64 = 8;
+/// Each memtable uses 1/N of the memory limit. There are at most four.
 #[cfg(feature = "rocksdb")]
-const TABLE: usize = 8;
+const MEMTABLE_DIVISOR: usize = 8;
 
 pub(super) fn wal_options(
     config: &StorageConfig,
     sequence: &Arc<AtomicU64>,
     syncs: &Histogram,
 ) -> wal::Options {
-    let usual = wal::Options::default();
-    let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
+    let defaults = wal::Options::default();
+    let cache = usize::try_from(config.memory_limit / LOG_CACHE_DIVISOR).unwrap_or(usize::MAX);
     wal::Options {
         segment_bytes: config.log_segment(),
         min_segment_bytes: StorageConfig::MIN_LOG_SEGMENT,
         garbage_bytes: config.log_budget / 2,
-        cache_bytes: usual.cache_bytes.min(cache),
+        cache_bytes: defaults.cache_bytes.min(cache),
         sequence: sequence.clone(),
         sync_seconds: Some(syncs.clone()),
-        ..usual
+        ..defaults
     }
 }
 
 /// Whether a build without RocksDB has written this data directory.
 pub(crate) fn has_single_file_state(data_dir: &Path) -> bool {
-    WholeEngine::is_in(&data_dir.join(super::STATE))
+    SingleFileEngine::is_in(&data_dir.join(super::STATE))
 }
 
 #[cfg(feature = "rocksdb")]
 pub(super) fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Engine>> {
     use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
     // Up to 0.2.0, a build without RocksDB wrote such directories.
-    if WholeEngine::is_in(dir) {
-        return Ok(Arc::new(WholeEngine::open(dir)?));
+    if SingleFileEngine::is_in(dir) {
+        return Ok(Arc::new(SingleFileEngine::open(dir)?));
     }
     let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
-    let table_bytes = memory_limit / TABLE;
+    let table_bytes = memory_limit / MEMTABLE_DIVISOR;
     let options = RocksOptions {
         memory_limit: memory_limit - 4 * table_bytes,
         compaction_rate: config.compaction_rate,
@@ -60,7 +60,7 @@ pub(super) fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn E
 
 #[cfg(not(feature = "rocksdb"))]
 pub(super) fn open_state(dir: &Path, _: &StorageConfig) -> Result<Arc<dyn Engine>> {
-    Ok(Arc::new(WholeEngine::open(dir)?))
+    Ok(Arc::new(SingleFileEngine::open(dir)?))
 }
 
 #[cfg(test)]
@@ -74,7 +74,7 @@ mod tests {
         let (state, mut batch) = (dir.path().join(super::super::STATE), Batch::new());
         assert!(!has_single_file_state(dir.path()));
         batch.put(Family::Data, "key", "value");
-        let engine = WholeEngine::open(&state).unwrap();
+        let engine = SingleFileEngine::open(&state).unwrap();
         engine.write(&batch).and_then(|()| engine.flush()).unwrap();
 
         let view = open_state(&state, &StorageConfig::default()).unwrap().view().unwrap();

@@ -1,7 +1,7 @@
-//! The second lock of a shared store, which tells whether the service still uses the directory.
+//! The second lock of a shared store, which shows whether the service still uses the directory.
 //!
-//! Each participant with network settings holds a shared lock on the file. The file also holds the last host's note to
-//! the others. It is not synced, and a note that does not parse counts as none. All calls block.
+//! Each participant with network settings holds a shared lock on the file. The file also holds the last host's
+//! outcome. It is not synced, and an unparsable record is ignored. All calls block.
 
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::types::Result;
 use crate::types::os::LockFile;
 
 const NAME: &str = "distkv-shared-users";
-/// The size to which the name and the note are padded.
+/// The size to which the name and the outcome are padded.
 const RECORD: usize = 4096;
 /// Another participant's check holds the lock for a moment too, so a check that fails is repeated.
 const CHECKS: usize = 3;
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// How the last attempt to host the node has ended.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Note {
+pub(crate) enum HostOutcome {
     /// It was drained, as far as that was possible.
     Drained,
     /// Its start failed. `attempt` is random, `options` is a hash of the settings, and `joins` whether they have `join`.
@@ -49,7 +49,7 @@ impl SharedUsers {
         drop(self.0.unlock());
     }
 
-    /// Whether there is no user. Only for a participant that is none itself.
+    /// Whether there are no users. The caller must not be one itself.
     pub(crate) fn is_unused(&self) -> bool {
         (0..CHECKS).any(|_| {
             let free = self.0.try_lock().is_ok();
@@ -62,17 +62,18 @@ impl SharedUsers {
         })
     }
 
-    pub(crate) fn note(&self) -> Option<Note> {
+    pub(crate) fn outcome(&self) -> Option<HostOutcome> {
         let mut record = [0; RECORD];
         self.0.read_exact_at(&mut record, 0).ok()?;
         serde_json::from_slice(record.strip_prefix(NAME.as_bytes())?).ok()
     }
 
-    /// Replaces the note, if the disk allows. Only for the holder of the host's lock.
-    pub(crate) fn set_note(&self, note: Option<&Note>) {
-        if self.note().as_ref() != note {
+    /// Replaces the outcome, if the disk allows. Only for the holder of the host's lock.
+    pub(crate) fn set_outcome(&self, outcome: Option<&HostOutcome>) {
+        if self.outcome().as_ref() != outcome {
             let mut record =
-                format!("{NAME} {}", serde_json::to_string(&note).unwrap_or_default()).into_bytes();
+                format!("{NAME} {}", serde_json::to_string(&outcome).unwrap_or_default())
+                    .into_bytes();
             record.resize(RECORD, b' ');
             drop(self.0.write_all_at(&record, 0));
         }

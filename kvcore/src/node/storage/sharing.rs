@@ -13,7 +13,7 @@ use super::directory::{create, unusable};
 use super::identity::Identity;
 use crate::rpc::{HostKey, HostKeys};
 use crate::types::os::{LockFile, PinnedPath, inherit_owner, private_file};
-use crate::types::{ClusterId, Error, Kind, NodeId, Result};
+use crate::types::{ClusterId, Error, NodeId, Result};
 
 const NAME: &str = "distkv-shared";
 const MAGIC: &str = "distkv-shared 1";
@@ -63,7 +63,7 @@ impl SharedFile {
 
     /// Whether the directory's node has joined a cluster.
     pub(crate) fn has_joined(&self) -> bool {
-        matches!(Identity::load(&self.dir), Ok(Some(Identity { place: Some(_), .. })))
+        matches!(Identity::load(&self.dir), Ok(Some(Identity { membership: Some(_), .. })))
     }
 
     /// Takes the lock if it is free, and erases the previous host.
@@ -90,7 +90,7 @@ impl SharedFile {
         drop(self.file.unlock());
     }
 
-    /// Tells the other participants where the node is. `with_key` adds a new key, unless other users may open the file.
+    /// Publishes the node's address. `with_key` adds a new key, unless other users may open the file.
     ///
     /// # Errors
     /// As [`open`](SharedFile::open).
@@ -132,7 +132,7 @@ pub(super) fn open_own(dir: &Path, name: &str) -> Result<LockFile> {
     // A power failure may leave zeroes.
     if start != name.as_bytes() && start.iter().any(|byte| *byte != 0) {
         let cause = "the data directory holds a file that distkv did not create, under a name that it needs; move the file";
-        return Err(Error::new(Kind::InvalidArgument, cause).with("file", path.display()));
+        return Err(Error::invalid_argument(cause).with("file", path.display()));
     }
     inherit_owner(&path);
     Ok(file)
@@ -170,6 +170,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
+    use crate::types::Kind;
 
     fn host() -> SharedHost {
         SharedHost { cluster: ClusterId(u128::MAX), node: NodeId(7), address: "[::1]:7400".into() }

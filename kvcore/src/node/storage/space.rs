@@ -23,47 +23,43 @@ use crate::types::config::StorageConfig;
 use crate::types::os::{allocate, inherit_owner, private_file};
 use crate::types::{Error, Kind, Result};
 
-/// The file of what is held back.
+/// The name of the reserve file.
 pub(crate) const RESERVE: &str = "reserve";
-/// What is held back is no more than one in so many bytes of the file system.
-const SHARE: u64 = 16;
-/// Room is low when less is free than one in so many bytes of what is held back.
-const LOW: u64 = 4;
+/// The reserve is at most 1/N of the file system.
+const RESERVE_DIVISOR: u64 = 16;
+/// Space is low when less than 1/N of the reserve's limit is free.
+const LOW_DIVISOR: u64 = 4;
 /// The reserve of an empty store: enough to restart on a full disk.
-const SMALLEST: u64 = 3 * 1024 * 1024;
+const MIN_RESERVE: u64 = 3 * 1024 * 1024;
 
-/// How much room there is.
+/// The level of free disk space.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Level {
-    /// Enough.
     Plenty,
-    /// No more writes of the node's own.
+    /// The node rejects writes as a leader.
     Low,
-    /// Nothing more at all.
+    /// The node also stops following.
     Out,
 }
 
-/// The room there is, now and as it changes.
+/// A live view of the free disk space.
 #[derive(Clone)]
 pub(crate) struct Space {
     level: watch::Receiver<Level>,
-    room: watch::Receiver<Option<u64>>,
+    free_bytes: watch::Receiver<Option<u64>>,
 }
 
 impl Space {
-    /// The room there is.
     pub(crate) fn level(&self) -> Level {
         *self.level.borrow()
     }
 
-    /// What is free on the disk beyond what is held back, in bytes; None for a node in memory, or if the file
-    /// system does not say.
-    pub(crate) fn room(&self) -> Option<u64> {
-        *self.room.borrow()
+    /// The free bytes beyond the reserve; `None` if unknown or for an in-memory node.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        *self.free_bytes.borrow()
     }
 
-    /// Checks that a write can be taken; one that removes something may make room, and is taken as long
-    /// as it can be written down.
+    /// Admits a write. Deletes may free space, so they are accepted as long as the log can store them.
     ///
     /// # Errors
     /// `StorageFull`.
@@ -79,62 +75,61 @@ impl Space {
     }
 }
 
-/// Looks after the room on the disk of one node. Only the disk monitor polls it.
-pub(crate) struct Keeper {
+/// Measures free space and maintains the reserve. Only the disk monitor polls it.
+pub(crate) struct SpaceMonitor {
     reserve: Option<Reserve>,
     level: watch::Sender<Level>,
-    room: watch::Sender<Option<u64>>,
-    /// Whether the file system did not say how much room there is when it was last asked.
-    silent: bool,
+    free_bytes: watch::Sender<Option<u64>>,
+    /// Whether the last poll failed.
+    poll_failed: bool,
 }
 
-/// What is held back.
+/// A preallocated file that is deleted when the disk fills up.
 struct Reserve {
     path: PathBuf,
     limit: u64,
     /// The size that the data needs, at most `limit`.
     wanted: u64,
-    /// What the engine has yet to flush. It counts as used, because no delete takes effect before that flush.
+    /// The engine's unflushed bytes. They count as used, because no delete takes effect before that flush.
     unflushed: u64,
     /// Whether allocation has no effect here. Then `wanted` bytes are kept free instead.
     unallocatable: Cell<bool>,
 }
 
-/// Gives back what is held back for a data directory, if its disk is too full to open what is there.
+/// Releases the reserve if the disk is too full to open the data directory.
 ///
 /// # Errors
-/// `Internal` if the file system does not say how large it is.
-pub(crate) fn make_room(dir: &Path, config: &StorageConfig) -> Result<()> {
-    Reserve::of(dir, config)?.look_before_opening()
+/// `Internal` if the file system's size cannot be read.
+pub(crate) fn release_reserve_if_full(dir: &Path, config: &StorageConfig) -> Result<()> {
+    Reserve::of(dir, config)?.release_if_full()
 }
 
 /// Adapts the reserve to the data once, for a node whose disk monitor has stopped. Blocks.
 ///
 /// # Errors
-/// As [`make_room`].
+/// As [`release_reserve_if_full`].
 pub(crate) fn fit_reserve(storage: &Storage) -> Result<()> {
-    Keeper::new(storage).map(drop)
+    SpaceMonitor::new(storage).map(drop)
 }
 
-impl Keeper {
-    /// For a node with that storage; one in memory has all the room it wants.
+impl SpaceMonitor {
+    /// An in-memory node always has [`Level::Plenty`].
     ///
     /// # Errors
-    /// `Internal` if the file system does not say how large it is.
-    pub(crate) fn new(storage: &Storage) -> Result<(Keeper, Space)> {
-        let reserve = match storage.directory() {
-            None => None,
-            Some(dir) => Some(Reserve::of(dir, storage.config())?),
-        };
+    /// `Internal` if the file system's size cannot be read.
+    pub(crate) fn new(storage: &Storage) -> Result<(SpaceMonitor, Space)> {
+        let reserve =
+            storage.directory().map(|dir| Reserve::of(dir, storage.config())).transpose()?;
         let (sender, level) = watch::channel(Level::Plenty);
-        let (of_room, room) = watch::channel(None);
-        let mut keeper = Keeper { reserve, level: sender, room: of_room, silent: false };
-        keeper.fit(storage);
-        keeper.look(false);
-        Ok((keeper, Space { level, room }))
+        let (free_sender, free_bytes) = watch::channel(None);
+        let mut monitor =
+            SpaceMonitor { reserve, level: sender, free_bytes: free_sender, poll_failed: false };
+        monitor.fit(storage);
+        monitor.poll(false);
+        Ok((monitor, Space { level, free_bytes }))
     }
 
-    /// Adapts the size of the reserve to the data. The next look applies it. Blocks.
+    /// Adapts the size of the reserve to the data. The next poll applies it. Blocks.
     pub(crate) fn fit(&mut self, storage: &Storage) {
         // A failed engine cannot tell its size, and does not grow.
         if let (Some(reserve), Ok(needed)) = (&mut self.reserve, storage.working_space()) {
@@ -143,21 +138,21 @@ impl Keeper {
         }
     }
 
-    /// Looks at the room there is. Blocks, for as long as it takes to allocate the reserve.
-    pub(crate) fn look(&mut self, log_is_full: bool) {
+    /// Measures and publishes the free space. Blocks while the reserve is allocated.
+    pub(crate) fn poll(&mut self, log_is_full: bool) {
         let Some(reserve) = &self.reserve else { return };
-        let level = match reserve.look() {
+        let level = match reserve.poll() {
             Ok(level) if log_is_full => level.max(Level::Out),
             Ok(level) => level,
             Err(error) => {
-                if !std::mem::replace(&mut self.silent, true) {
+                if !std::mem::replace(&mut self.poll_failed, true) {
                     tracing::warn!(%error, "cannot determine free disk space");
                 }
                 return;
             }
         };
-        self.silent = false;
-        self.room.send_replace(reserve.room().ok());
+        self.poll_failed = false;
+        self.free_bytes.send_replace(reserve.free_bytes().ok());
         self.level.send_if_modified(|known| {
             let changed = *known != level;
             if changed && level == Level::Plenty {
@@ -173,12 +168,12 @@ impl Keeper {
 
 impl Reserve {
     fn of(dir: &Path, config: &StorageConfig) -> Result<Reserve> {
-        let (_, size) = room(dir)?;
-        let limit = config.disk_reserve.min(size / SHARE);
+        let (_, size) = disk_space(dir)?;
+        let limit = config.disk_reserve.min(size / RESERVE_DIVISOR);
         Ok(Reserve {
             path: dir.join(RESERVE),
             limit,
-            wanted: limit.min(SMALLEST),
+            wanted: limit.min(MIN_RESERVE),
             unflushed: 0,
             unallocatable: Cell::default(),
         })
@@ -186,8 +181,8 @@ impl Reserve {
 
     /// Grows in powers of two, and shrinks only once a quarter suffices, so that the file is seldom resized.
     fn fit(&mut self, needed: u64) {
-        let size = match needed <= SMALLEST {
-            true => SMALLEST,
+        let size = match needed <= MIN_RESERVE {
+            true => MIN_RESERVE,
             false => needed.checked_next_power_of_two().unwrap_or(u64::MAX),
         };
         if size > self.wanted || needed <= self.wanted / 4 {
@@ -195,31 +190,34 @@ impl Reserve {
         }
     }
 
-    fn look_before_opening(&self) -> Result<()> {
-        let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
-        if free > self.limit / LOW { Ok(()) } else { release(&self.path) }
+    /// The bytes available on the reserve's file system.
+    fn available(&self) -> Result<u64> {
+        Ok(disk_space(self.path.parent().unwrap_or(Path::new(".")))?.0)
     }
 
-    fn look(&self) -> Result<Level> {
-        let dir = self.path.parent().unwrap_or(Path::new("."));
-        let free = room(dir)?.0.saturating_sub(self.unflushed);
-        let held = held(&self.path)?;
-        let low = self.limit / LOW;
-        if held >= self.wanted {
+    fn release_if_full(&self) -> Result<()> {
+        if self.available()? > self.limit / LOW_DIVISOR { Ok(()) } else { release(&self.path) }
+    }
+
+    fn poll(&self) -> Result<Level> {
+        let free = self.available()?.saturating_sub(self.unflushed);
+        let allocated = allocated_bytes(&self.path)?;
+        let low = self.limit / LOW_DIVISOR;
+        if allocated >= self.wanted {
             if free > low {
-                if held > self.wanted && is_reserve(&self.path) {
+                if allocated > self.wanted && is_reserve(&self.path) {
                     private_file().open(&self.path)?.set_len(self.wanted)?;
                     inherit_owner(&self.path);
                 }
                 return Ok(Level::Plenty);
             }
-            // Now it is needed. It may be gone already if somebody cleared up by hand.
+            // The space is needed now. An operator may already have deleted the file.
             release(&self.path)?;
             return Ok(Level::Low);
         }
-        // With some room to spare, so that it does not go to and fro.
-        if free + held > self.wanted.saturating_add(2 * low)
-            && (self.unallocatable.get() || self.hold_back()?)
+        // The margin prevents flapping.
+        if free + allocated > self.wanted.saturating_add(2 * low)
+            && (self.unallocatable.get() || self.try_allocate()?)
         {
             return Ok(Level::Plenty);
         }
@@ -227,15 +225,15 @@ impl Reserve {
         Ok(Level::Low)
     }
 
-    /// What is free beyond the full reserve, whether or not that is held back just now.
-    fn room(&self) -> Result<u64> {
-        let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
-        let lacking = self.limit.saturating_sub(held(&self.path)?);
+    /// The free bytes beyond the full reserve, whether or not it is allocated.
+    fn free_bytes(&self) -> Result<u64> {
+        let free = self.available()?;
+        let lacking = self.limit.saturating_sub(allocated_bytes(&self.path)?);
         Ok(free.saturating_sub(lacking))
     }
 
-    /// Allocates the reserve; whether it could be had.
-    fn hold_back(&self) -> Result<bool> {
+    /// Allocates the reserve. Returns false if the disk is too full.
+    fn try_allocate(&self) -> Result<bool> {
         let at_path = |error: std::io::Error| Error::from(error).with("file", self.path.display());
         if self.path.symlink_metadata().is_ok() && !is_reserve(&self.path) {
             return Ok(true);
@@ -243,7 +241,7 @@ impl Reserve {
         let file = private_file().open(&self.path).map_err(at_path)?;
         inherit_owner(&self.path);
         match allocate(&file, self.wanted) {
-            Ok(true) if held(&self.path)? >= self.wanted => Ok(true),
+            Ok(true) if allocated_bytes(&self.path)? >= self.wanted => Ok(true),
             // Copy-on-write file systems may report success and leave the file sparse.
             Ok(_) => {
                 self.unallocatable.set(true);
@@ -258,14 +256,14 @@ impl Reserve {
     }
 }
 
-/// What is free for this process, and the size of the file system, in bytes.
-fn room(dir: &Path) -> Result<(u64, u64)> {
+/// The bytes available to this process, and the size of the file system.
+fn disk_space(dir: &Path) -> Result<(u64, u64)> {
     let stat = statvfs(dir).map_err(std::io::Error::from);
     let stat = stat.map_err(|error| Error::from(error).with("directory", dir.display()))?;
     Ok((stat.f_bavail.saturating_mul(stat.f_frsize), stat.f_blocks.saturating_mul(stat.f_frsize)))
 }
 
-fn held(path: &Path) -> Result<u64> {
+fn allocated_bytes(path: &Path) -> Result<u64> {
     match fs::metadata(path) {
         // A copied or restored file may be sparse.
         Ok(metadata) => Ok(metadata.len().min(metadata.blocks().saturating_mul(512))),

@@ -15,60 +15,64 @@ fn reserve(dir: &Path, wanted: u64) -> Reserve {
 }
 
 #[test]
-fn room_is_held_back_for_real() {
+fn the_reserve_occupies_disk_blocks() {
     let dir = tempfile::tempdir().unwrap();
     let reserve = reserve(dir.path(), 4 * MIB);
-    assert_eq!(reserve.look().unwrap(), Level::Plenty);
+    assert_eq!(reserve.poll().unwrap(), Level::Plenty);
     let held = fs::metadata(&reserve.path).unwrap();
     assert_eq!(held.len(), 4 * MIB);
-    assert!(held.blocks() * 512 >= 4 * MIB, "it takes up room: {} blocks", held.blocks());
-    assert_eq!(reserve.look().unwrap(), Level::Plenty);
-    // Somebody cleared up by hand: it is held back again.
+    assert!(held.blocks() * 512 >= 4 * MIB, "the file is sparse: {} blocks", held.blocks());
+    assert_eq!(reserve.poll().unwrap(), Level::Plenty);
+    // A manually deleted reserve is recreated.
     fs::remove_file(&reserve.path).unwrap();
-    assert_eq!(reserve.look().unwrap(), Level::Plenty);
+    assert_eq!(reserve.poll().unwrap(), Level::Plenty);
     assert_eq!(fs::metadata(&reserve.path).unwrap().len(), 4 * MIB);
 }
 
 #[test]
-fn without_room_for_what_is_held_back_room_is_low() {
+fn space_is_low_if_the_reserve_does_not_fit() {
     let dir = tempfile::tempdir().unwrap();
-    let (free, size) = room(dir.path()).unwrap();
+    let (free, size) = disk_space(dir.path()).unwrap();
     assert!(free <= size);
-    let greedy = reserve(dir.path(), 2 * size);
-    assert_eq!(greedy.look().unwrap(), Level::Low);
-    assert!(!greedy.path.exists());
-    // And when it was held back, it is given back.
-    File::create(&greedy.path).unwrap().set_len(2 * size).unwrap();
-    assert_eq!(greedy.look().unwrap(), Level::Low);
-    assert!(!greedy.path.exists());
+    let oversized = reserve(dir.path(), 2 * size);
+    assert_eq!(oversized.poll().unwrap(), Level::Low);
+    assert!(!oversized.path.exists());
+    // An existing reserve is released.
+    File::create(&oversized.path).unwrap().set_len(2 * size).unwrap();
+    assert_eq!(oversized.poll().unwrap(), Level::Low);
+    assert!(!oversized.path.exists());
 }
 
 #[test]
-fn without_a_reserve_the_room_is_watched_all_the_same() {
+fn space_is_monitored_without_a_reserve() {
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(reserve(dir.path(), 0).look().unwrap(), Level::Plenty);
+    assert_eq!(reserve(dir.path(), 0).poll().unwrap(), Level::Plenty);
 }
 
 #[test]
-fn a_full_log_is_worse_than_a_full_disk() {
+fn a_full_log_rejects_deletes_but_low_space_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let (sender, level) = watch::channel(Level::Plenty);
-    let (of_room, room) = watch::channel(None);
+    let (free_sender, free_bytes) = watch::channel(None);
     let reserve_of = |bytes| Some(reserve(dir.path(), bytes));
-    let mut keeper =
-        Keeper { reserve: reserve_of(MIB), level: sender, room: of_room, silent: false };
-    let space = Space { level, room };
+    let mut monitor = SpaceMonitor {
+        reserve: reserve_of(MIB),
+        level: sender,
+        free_bytes: free_sender,
+        poll_failed: false,
+    };
+    let space = Space { level, free_bytes };
     space.admit(false).unwrap();
-    keeper.look(true);
+    monitor.poll(true);
     assert_eq!(space.level(), Level::Out);
     assert_eq!(space.admit(false).unwrap_err().kind(), Kind::StorageFull);
     assert_eq!(space.admit(true).unwrap_err().kind(), Kind::StorageFull);
-    keeper.look(false);
+    monitor.poll(false);
     space.admit(false).unwrap();
-    assert!(space.room().is_some_and(|room| room > 0));
-    keeper.reserve = reserve_of(u64::MAX / 2);
-    keeper.look(false);
-    assert_eq!(space.room(), Some(0), "all there is would be held back");
+    assert!(space.free_bytes().is_some_and(|free_bytes| free_bytes > 0));
+    monitor.reserve = reserve_of(u64::MAX / 2);
+    monitor.poll(false);
+    assert_eq!(space.free_bytes(), Some(0), "the reserve would take all free space");
     assert_eq!(space.level(), Level::Low);
     assert_eq!(space.admit(false).unwrap_err().kind(), Kind::StorageFull);
     space.admit(true).unwrap();
@@ -79,7 +83,7 @@ fn a_sparse_reserve_is_allocated() {
     let dir = tempfile::tempdir().unwrap();
     let reserve = reserve(dir.path(), 4 * MIB);
     File::create(&reserve.path).unwrap().set_len(4 * MIB).unwrap();
-    assert_eq!(reserve.look().unwrap(), Level::Plenty);
+    assert_eq!(reserve.poll().unwrap(), Level::Plenty);
     assert!(fs::metadata(&reserve.path).unwrap().blocks() * 512 >= 4 * MIB);
 }
 
@@ -88,7 +92,7 @@ fn a_foreign_file_is_neither_extended_nor_released() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join(RESERVE), "mine").unwrap();
     for wanted in [MIB, u64::MAX / 2] {
-        reserve(dir.path(), wanted).look().unwrap();
+        reserve(dir.path(), wanted).poll().unwrap();
         assert_eq!(fs::read(dir.path().join(RESERVE)).unwrap(), b"mine");
     }
 }
@@ -99,7 +103,7 @@ fn the_reserve_follows_the_data_up_to_its_limit() {
     let mut reserve = reserve(dir.path(), 32 * MIB);
     for (needed, size) in [(99, 32), (1, 3), (5, 8), (3, 8), (9, 16), (99, 32), (9, 32), (2, 3)] {
         reserve.fit(needed * MIB);
-        assert_eq!(reserve.look().unwrap(), Level::Plenty);
-        assert_eq!(held(&reserve.path).unwrap(), size * MIB, "for {needed} MiB");
+        assert_eq!(reserve.poll().unwrap(), Level::Plenty);
+        assert_eq!(allocated_bytes(&reserve.path).unwrap(), size * MIB, "for {needed} MiB");
     }
 }

@@ -1,6 +1,6 @@
 //! Stores the keys of a backup: through the log of a running partition, or directly in a new data directory.
 //!
-//! Invariant: a running partition takes a backup only if it has never been written to, and serves no client until the
+//! Invariant: a running partition accepts a backup only if it has never been written to, and serves no client until the
 //! restore is finished. So restored revisions never replace higher ones.
 
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Restore {
 }
 
 impl Partition {
-    /// Applies a step. The outcome says whether the partition still takes the backup's keys.
+    /// Applies a restore step. The outcome is whether the partition still accepts the backup's keys.
     pub(in crate::partition) fn restore(
         &mut self,
         backup: u64,
@@ -94,15 +94,10 @@ impl Partition {
 
     fn import(&mut self, record: &Record<'_>, batch: &mut Batch) -> Result<()> {
         self.store(record.key, record.value, record.revision, batch)?;
-        match record.ttl_ms {
-            0 => Ok(()),
-            ttl_ms => self.set_ttl(
-                record.key,
-                record.revision,
-                Some(Duration::from_millis(ttl_ms)),
-                batch,
-            ),
+        if record.ttl_ms == 0 {
+            return Ok(());
         }
+        self.set_ttl(record.key, record.revision, Some(Duration::from_millis(record.ttl_ms)), batch)
     }
 }
 

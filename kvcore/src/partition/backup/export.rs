@@ -9,21 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Restore;
 use crate::backup::{BLOCK_BYTES, Block, Record, Totals};
-use crate::engine::{BULK_BYTES, Batch, Family, Measure, View, keys, overlaid};
-use crate::partition::apply::{Header, split_stored};
+use crate::engine::{BULK_BYTES, Batch, Family, PageLimits, View, keys, overlaid};
 use crate::partition::elapsed::Elapsed;
-use crate::partition::expiry::apply::{self as expiry, Expires};
-use crate::partition::split;
+use crate::partition::expiry::record::{self as expiry, Expires};
+use crate::partition::records::{self, Header, split_stored, user_key};
 use crate::partition::transactions::apply::{Record as Transaction, revisions};
-use crate::partition::{key_groups, records};
+use crate::partition::{key_groups, split};
 use crate::types::expiry::{ELECTIONS, LOCKS};
 use crate::types::key_groups::Rules;
 use crate::types::transaction::AttemptId;
 use crate::types::{
-    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, limits, planted,
+    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, injected, limits,
 };
 
-/// Keys per block at most, which bounds the memory for small ones.
+/// Maximum keys per block, which bounds memory use for small keys.
 const BLOCK_KEYS: usize = 32 * 1024;
 
 // A backup must not displace the cache.
@@ -36,7 +35,7 @@ pub struct Export {
     pub(super) view: Arc<dyn View>,
     /// The elapsed time from which remaining TTLs are counted.
     now: u64,
-    /// The running replica that it is of, if any.
+    /// The source replica, if it is running.
     pub(super) replica: Option<ReplicaId>,
     /// The tokens whose keys are exported.
     tokens: RangeInclusive<u64>,
@@ -44,7 +43,7 @@ pub struct Export {
     latest_rules: Rules,
 }
 
-/// What the other partitions of a backup must know of a view.
+/// The per-partition state needed to make a backup consistent across partitions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     /// Its partition.
@@ -57,13 +56,13 @@ pub struct Summary {
     pub committed: Vec<(AttemptId, PartitionId)>,
 }
 
-/// The transactions that have committed at their homes, and whose writes are still staged somewhere.
+/// The transactions that committed at their home (coordinating) partition and still have staged writes.
 pub fn commits(summaries: &[Summary]) -> BTreeSet<AttemptId> {
     let mut prepared = BTreeSet::new();
     summaries.iter().for_each(|summary| prepared.extend(summary.prepared.iter().copied()));
     let mut commits = BTreeSet::new();
     for (attempt, _) in summaries.iter().flat_map(|summary| &summary.committed) {
-        if prepared.contains(attempt) && !planted(Bug::UnresolvedCut) {
+        if prepared.contains(attempt) && !injected(Bug::UnresolvedCut) {
             commits.insert(*attempt);
         }
     }
@@ -87,7 +86,7 @@ impl Export {
         }
     }
 
-    /// For the state of a stopped replica.
+    /// Exports the state of a stopped replica.
     ///
     /// # Errors
     /// `Corruption`, `Internal`.
@@ -96,13 +95,13 @@ impl Export {
         Ok(Export::new(partition, view, records::decode_or_default::<Elapsed>(stored)?.micros))
     }
 
-    /// The same view, of which only the keys with these tokens are exported.
+    /// Restricts the export to keys in a token range.
     #[must_use]
     pub fn restricted(self, tokens: RangeInclusive<u64>) -> Export {
         Export { tokens, ..self }
     }
 
-    /// The rules for key groups that it has.
+    /// The key group rules in the view.
     ///
     /// # Errors
     /// `Corruption`, `Internal`.
@@ -110,7 +109,7 @@ impl Export {
         Ok(key_groups::apply::Record::read(self.view.as_ref(), self.group())?.rules)
     }
 
-    /// The same view without the keys under rules that it lacks. Those keys were deleted before the rule was declared.
+    /// Excludes keys covered by rules newer than the view. Those keys were deleted before the rule was declared.
     #[must_use]
     pub fn with_rules(self, latest_rules: Rules) -> Export {
         Export { latest_rules, ..self }
@@ -121,7 +120,7 @@ impl Export {
         self.partition
     }
 
-    /// Whether it was taken from that replica.
+    /// Whether the view was taken from `replica`.
     pub fn is_of(&self, replica: ReplicaId) -> bool {
         self.replica == Some(replica)
     }
@@ -179,7 +178,7 @@ impl Export {
         Ok(())
     }
 
-    /// The same view with the staged writes of these transactions applied. Their expiries are stored already.
+    /// Overlays the staged writes of these transactions. Their expiries are stored already.
     ///
     /// # Errors
     /// `Corruption`, `Internal`.
@@ -212,11 +211,7 @@ impl Export {
         let group = self.group();
         let range = keys::data(group, start)..keys::data_range(group).end;
         let page =
-            self.view.page(Family::Data, range, false, Measure::of(BLOCK_KEYS, BLOCK_BYTES))?;
-        let user_key = |stored| {
-            keys::user_key(stored)
-                .ok_or_else(|| Error::new(Kind::Corruption, "a stored key is too short"))
-        };
+            self.view.page(Family::Data, range, false, PageLimits::of(BLOCK_KEYS, BLOCK_BYTES))?;
         let Some(last) = page.items.last() else { return Ok((Block::default(), None)) };
         let next = [&user_key(&last.key)?[..], &[0]].concat();
         let (expiries, rules) = (self.expiries(start, &next)?, self.rules()?);
@@ -229,15 +224,15 @@ impl Export {
             {
                 continue;
             }
-            let expires = expiries.get(&key).into_iter().flatten().find(|(of, _)| *of == revision);
+            let expires = expiries.get(&key).and_then(|record| expiry::find(record, revision));
             let held = || key.starts_with(LOCKS) || key.starts_with(ELECTIONS);
             let ttl_ms = match expires {
                 None => 0,
-                Some((_, Expires::At(deadline))) if !held() => {
+                Some(Expires::At(deadline)) if !held() => {
                     let left = deadline.saturating_sub(self.now).div_ceil(1000);
                     left.clamp(1, limits::LONGEST_TTL.as_secs() * 1000)
                 }
-                // Their holders do not carry over to a restored cluster.
+                // Lock and lease holders do not carry over to a restored cluster.
                 Some(_) => {
                     totals.omitted += 1;
                     continue;

@@ -1,4 +1,4 @@
-//! A partition's share of backup and restore. ADR 0023 describes the mechanisms.
+//! Per-partition backup and restore. ADR 0023 describes the mechanisms.
 //!
 //! - `pin` takes a view while proposals are paused, and later confirms that nothing has been committed since.
 //! - `export` reads the keys of a view as the blocks of a backup.

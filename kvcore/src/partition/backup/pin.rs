@@ -12,7 +12,7 @@ use super::export::{Export, Summary, restoring};
 use crate::partition::propose::Paused;
 use crate::partition::replica::Replica;
 use crate::raft::offline;
-use crate::types::{Bug, Error, Kind, Result, planted};
+use crate::types::{Bug, Error, Kind, Result, injected};
 
 /// A view that has yet to be confirmed. Dropping it resumes proposals.
 pub struct Pinned {
@@ -22,7 +22,7 @@ pub struct Pinned {
 }
 
 impl Replica {
-    /// Pauses proposals, until a deadline at most, and takes a view.
+    /// Pauses proposals, at most until the deadline, and takes a view.
     ///
     /// # Errors
     /// `Unavailable` if the entries in flight take longer.
@@ -31,13 +31,13 @@ impl Replica {
             Error::new(Kind::Unavailable, "writes in flight did not finish in time")
                 .with("partition", self.partition())
         })?;
-        let view = self.group().look(|| self.engine.view())?;
-        let mut export = Export::new(self.partition(), view, self.elapsed_time());
+        let view = self.engine_view()?;
+        let mut export = Export::new(self.partition(), view, self.sweeper.elapsed_time());
         export.replica = Some(self.id());
         Ok(Pinned {
             replica: self,
             export,
-            paused: (!planted(Bug::UnconfirmedCut)).then_some(paused),
+            paused: (!injected(Bug::UnconfirmedCut)).then_some(paused),
         })
     }
 
@@ -57,12 +57,12 @@ impl Pinned {
     /// `Unavailable` if it did not, or if that is unknown; `Corruption`.
     pub async fn confirm(self) -> Result<(Export, Summary)> {
         let Pinned { replica, export, paused } = self;
-        let committed = replica.barrier.pass().await?;
+        let committed = replica.barrier.wait().await?;
         drop(paused);
-        let group = replica.group().tag().group;
+        let group = replica.group_id();
         let read = replica.readers.read(move || {
             let applied = offline::applied(export.view.as_ref(), group)?;
-            if applied.is_none_or(|at| at.index < committed) && !planted(Bug::UnconfirmedCut) {
+            if applied.is_none_or(|at| at.index < committed) && !injected(Bug::UnconfirmedCut) {
                 return Err(Error::new(
                     Kind::Unavailable,
                     "the partition has changed since its view was taken",
@@ -71,6 +71,6 @@ impl Pinned {
             }
             export.summary().map(|summary| (export, summary))
         });
-        replica.sound(read.await)
+        replica.check_read(read.await)
     }
 }

@@ -1,6 +1,6 @@
-//! Expiry on access: an operation has its overdue keys deleted through the log before it looks at them.
+//! Expiry on access: an operation deletes its overdue keys through the log before reading them.
 //!
-//! Only hiding them would let a new leader, whose elapsed time is behind, bring them back. If the delete cannot be logged
+//! Merely hiding them would let a new leader, whose elapsed time is behind, bring them back. If the delete cannot be logged
 //! in time, the operation sees the key.
 
 use std::ops::Range;
@@ -11,38 +11,43 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Either, Ready, ready};
 use tokio::time::Instant;
 
-use super::apply::{Expires, Record};
-use super::sweep::{KEY_BYTES, KEYS, MOST_KEYS};
-use crate::engine::{Family, Item, Measure, View, keys};
+use super::record::{Expires, Record};
+use super::sweep::{KEY_BYTES, KEYS, MAX_KEYS};
+use crate::engine::{Family, Item, PageLimits, View, keys};
 use crate::partition::elapsed::{LONGEST_TICK, micros};
 use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::partition::view::Span;
 use crate::types::transaction::Access;
-use crate::types::{Bug, Consistency, Result, planted};
+use crate::types::{Bug, Consistency, GroupId, Result, injected};
 
 /// The longest that expiry delays an operation, and the longest that it waits for a transaction's lock.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_WAIT: Duration = Duration::from_millis(250);
-/// Keys per command outside the node's limit. Other writes wait behind each.
+/// Keys per command when exempt from the node's limit. Each command delays other writes.
 const COMMAND_KEYS: usize = 2 * KEYS;
-/// Once a page has met so many overdue keys, they count towards that limit.
-const MASS_EXPIRY: usize = MOST_KEYS;
-/// Up to so many records are looked up in memory before another thread is asked.
+/// After this many overdue keys in one page, deletions count towards the node's limit.
+const MASS_EXPIRY: usize = MAX_KEYS;
+/// Up to this many records are looked up in the cache before using a reader thread.
 const INLINE_KEYS: usize = 16;
 
 fn is_due(record: &Record, now: u64) -> bool {
     record.iter().any(|(_, expires)| matches!(expires, Expires::At(deadline) if *deadline <= now))
 }
 
+fn record_range(group: GroupId, Span { start, end, .. }: &Span) -> Range<Vec<u8>> {
+    let end = end.as_ref().map(|end| keys::expiry(group, end));
+    keys::expiry(group, start)..end.unwrap_or_else(|| keys::expiry_range(group).end)
+}
+
 impl Replica {
-    /// The time up to which deadlines count as passed, unless no key has such a deadline or the read may be stale. Ask after
+    /// The time up to which deadlines count as passed, unless no key has such a deadline or the read may be stale. Call after
     /// the read barrier and before reading a value: the sweep may delete the key in between.
     pub(in crate::partition) fn due_until(&self, wanted: Consistency) -> Option<u64> {
         let earliest = self.sweeper.earliest.deadline().filter(|_| wanted != Consistency::Stale)?;
-        // A follower's estimate can be behind by as long as the leader has not logged the time.
+        // A follower's estimate can lag by the time since the leader's last stamp.
         let margin = || if self.group().leads() { 0 } else { 2 * micros(LONGEST_TICK) };
-        let estimate = || self.elapsed_time().saturating_add(margin());
+        let estimate = || self.sweeper.elapsed_time().saturating_add(margin());
         Some(self.local_reads.elapsed_bound().unwrap_or_else(estimate))
             .filter(|now| earliest <= *now)
     }
@@ -51,19 +56,19 @@ impl Replica {
     ///
     /// # Errors
     /// As [`read`](Replica::read).
-    pub fn is_overdue(&self, key: &[u8], how: Consistency) -> Result<bool> {
-        let Some(now) = self.due_until(how) else { return Ok(false) };
-        let at = keys::expiry(self.group().tag().group, key);
-        let stored = self.group().look(|| self.engine.get(Family::Meta, &at));
-        Ok(is_due(&self.sound(stored.and_then(records::decode_or_default))?, now))
+    pub fn is_overdue(&self, key: &[u8], consistency: Consistency) -> Result<bool> {
+        let Some(now) = self.due_until(consistency) else { return Ok(false) };
+        let engine_key = keys::expiry(self.group_id(), key);
+        let stored = self.group().read_state(|| self.engine.get(Family::Meta, &engine_key));
+        Ok(is_due(&self.check_read(stored.and_then(records::decode_or_default))?, now))
     }
 
-    /// As [`is_overdue`](Replica::is_overdue) without blocking; `None` if the answer is not in memory.
+    /// As [`is_overdue`](Replica::is_overdue) without blocking; `None` if the record is not in memory.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
-    pub fn is_overdue_cached(&self, key: &[u8], how: Consistency) -> Result<Option<bool>> {
-        let Some(now) = self.due_until(how) else { return Ok(Some(false)) };
+    pub fn is_overdue_cached(&self, key: &[u8], consistency: Consistency) -> Result<Option<bool>> {
+        let Some(now) = self.due_until(consistency) else { return Ok(Some(false)) };
         Ok(self.cached_record(key)?.map(|record| is_due(&record, now)))
     }
 
@@ -76,7 +81,7 @@ impl Replica {
             return Ok(false);
         }
         let record = self.records(std::slice::from_ref(key)).await?.concat();
-        if record.is_empty() || is_due(&record, self.elapsed_time()) {
+        if record.is_empty() || is_due(&record, self.sweeper.elapsed_time()) {
             return Ok(false);
         }
         let current = self.read(key, Consistency::Stale).await?.0.map(|(_, revision)| revision);
@@ -110,7 +115,7 @@ impl Replica {
         Either::Right(async move { self.expire_on_access(&keys, &spans).await }.boxed())
     }
 
-    /// Deletes the overdue ones among the keys, and among those of the first page of each span.
+    /// Deletes the overdue keys among `keys` and in the first page of each span.
     ///
     /// # Errors
     /// `Unavailable` if there may be one and this replica does not lead; as [`read`](Replica::read).
@@ -136,17 +141,18 @@ impl Replica {
 
     /// Reads the span's expiry records until those of live keys alone would fill its page.
     async fn expire_span(&self, span: &Span, now: u64, deadline: Instant) -> Result<()> {
-        let prefix = keys::expiry(self.group().tag().group, &[]).len();
-        let (mut range, reverse) = (self.record_range(span), span.reverse);
-        let measure = Measure::of(span.pairs.saturating_add(KEYS).min(MOST_KEYS), KEY_BYTES);
+        let prefix = keys::expiry(self.group_id(), &[]).len();
+        let (mut range, reverse) = (record_range(self.group_id(), span), span.reverse);
+        let page_limits = PageLimits::of(span.pairs.saturating_add(KEYS).min(MAX_KEYS), KEY_BYTES);
         let (mut live, mut live_bytes, mut overdue) = (0, 0, 0);
         while !range.is_empty() && live <= span.pairs && live_bytes <= span.bytes {
-            let (view, rest) = (self.group().look(|| self.engine.view())?, range.clone());
-            let read = self.readers.read(move || view.page(Family::Meta, rest, reverse, measure));
-            let (page, mut due) = (self.sound(read.await)?, Vec::new());
+            let (view, rest) = (self.engine_view()?, range.clone());
+            let read =
+                self.readers.read(move || view.page(Family::Meta, rest, reverse, page_limits));
+            let (page, mut due) = (self.check_read(read.await)?, Vec::new());
             for item in &page.items {
                 let key = item.key.get(prefix..).unwrap_or_default();
-                match is_due(&self.sound(records::decode(&item.value))?, now) {
+                match is_due(&self.check_read(records::decode(&item.value))?, now) {
                     true => due.push(Bytes::copy_from_slice(key)),
                     false => (live, live_bytes) = (live + 1, live_bytes + key.len()),
                 }
@@ -168,27 +174,27 @@ impl Replica {
     }
 
     async fn page_ends_before(&self, span: &Span, key: &[u8]) -> Result<bool> {
-        let (group, reverse) = (self.group().tag().group, span.reverse);
-        let (view, (mut range, measure)) =
-            (self.group().look(|| self.engine.view())?, span.bounds(group));
+        let (group, reverse) = (self.group_id(), span.reverse);
+        let (view, (mut range, page_limits)) = (self.engine_view()?, span.bounds(group));
         let key = keys::data(group, key);
         match reverse {
             true => range.start.clone_from(&key),
             false => range.end = [key.as_slice(), &[0]].concat(),
         }
-        let read = self.readers.read(move || view.page(Family::Data, range, reverse, measure));
-        let page = self.sound(read.await)?;
+        let read = self.readers.read(move || view.page(Family::Data, range, reverse, page_limits));
+        let page = self.check_read(read.await)?;
         let before = |last: &Item| if reverse { last.key > key } else { last.key < key };
         Ok(page.more && page.items.last().is_some_and(before))
     }
 
     /// False only if no key of the span has an expiry. Does not block.
     pub(in crate::partition) fn may_expire_in(&self, view: &dyn View, span: &Span) -> Result<bool> {
-        let range = self.record_range(span);
+        let range = record_range(self.group_id(), span);
         if range.is_empty() {
             return Ok(false);
         }
-        let first = self.sound(view.page_cached(Family::Meta, range, false, Measure::of(1, 0)))?;
+        let first =
+            self.check_read(view.page_cached(Family::Meta, range, false, PageLimits::of(1, 0)))?;
         Ok(first.is_none_or(|page| !page.items.is_empty()))
     }
 
@@ -198,14 +204,14 @@ impl Replica {
         self.term()?;
         if self.sweeper.limit.is_suspended()
             || Instant::now() >= deadline
-            || planted(Bug::UnloggedExpiry)
+            || injected(Bug::UnloggedExpiry)
         {
             return Ok(false);
         }
-        let (most, counted) = if limited { (KEYS, KEYS) } else { (COMMAND_KEYS, 0) };
+        let (max, counted) = if limited { (KEYS, KEYS) } else { (COMMAND_KEYS, 0) };
         let logged = async {
             let _permit = self.sweeper.on_access.acquire().await;
-            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, most)) {
+            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, max)) {
                 // New transactions on these keys wait here too, so the locks drain.
                 let locked = || self.locks.blocks(keys.iter().map(|key| Access::Write(key)));
                 self.locks.wait(Instant::now() + LOCK_WAIT, || (!locked()).then_some(())).await;
@@ -217,16 +223,10 @@ impl Replica {
         self.term().map(|_| logged)
     }
 
-    fn record_range(&self, Span { start, end, .. }: &Span) -> Range<Vec<u8>> {
-        let group = self.group().tag().group;
-        let end = end.as_ref().map(|end| keys::expiry(group, end));
-        keys::expiry(group, start)..end.unwrap_or_else(|| keys::expiry_range(group).end)
-    }
-
     fn cached_record(&self, key: &[u8]) -> Result<Option<Record>> {
-        let at = keys::expiry(self.group().tag().group, key);
-        let cached = self.group().look(|| self.engine.get_cached(Family::Meta, &at));
-        self.sound(cached.and_then(|it| it.map(records::decode_or_default).transpose()))
+        let engine_key = keys::expiry(self.group_id(), key);
+        let cached = self.group().read_state(|| self.engine.get_cached(Family::Meta, &engine_key));
+        self.check_read(cached.and_then(|it| it.map(records::decode_or_default).transpose()))
     }
 
     async fn records(&self, of: &[Bytes]) -> Result<Vec<Record>> {
@@ -239,8 +239,10 @@ impl Replica {
         let (group, engine, of) = (self.group().clone(), self.engine.clone(), of.to_vec());
         let read = self.readers.read(move || {
             let get = |key| engine.get(Family::Meta, &keys::expiry(group.tag().group, key));
-            of.iter().map(|key| records::decode_or_default(group.look(|| get(key))?)).collect()
+            of.iter()
+                .map(|key| records::decode_or_default(group.read_state(|| get(key))?))
+                .collect()
         });
-        self.sound(read.await)
+        self.check_read(read.await)
     }
 }

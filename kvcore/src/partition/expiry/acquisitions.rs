@@ -1,5 +1,5 @@
-//! When the locks of a partition were acquired, for operators. It is neither stored nor replicated, so a replica that has missed
-//! an acquisition counts from the first renewal that it applies.
+//! Lock acquisition times, for operators. They are neither stored nor replicated, so a replica that missed an
+//! acquisition counts from the first renewal that it applies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ const LOCKS: usize = 1024;
 pub(in crate::partition) struct Acquisitions(Arc<Mutex<BTreeMap<Revision, (u64, u64)>>>);
 
 impl Acquisitions {
-    /// Notes an acquisition or a renewal.
-    pub(super) fn note(&self, token: Revision, now: u64, deadline: u64) {
+    /// Records an acquisition or a renewal.
+    pub(super) fn record(&self, token: Revision, now: u64, deadline: u64) {
         let locks = &mut *self.0.lock();
         locks.entry(token).or_insert((now, deadline)).1 = deadline;
         if locks.len() > 2 * LOCKS {
@@ -42,8 +42,8 @@ mod tests {
     fn a_renewed_lock_keeps_its_age_among_many_short_ones() {
         let table = Acquisitions::default();
         for now in 1..50_000 {
-            table.note(1, now, now + 10_000);
-            table.note(now + 1, now, now + 10_000);
+            table.record(1, now, now + 10_000);
+            table.record(now + 1, now, now + 10_000);
         }
         assert_eq!((table.since(1), table.since(2)), (Some(1), None));
         assert!(table.0.lock().len() <= 2 * LOCKS);

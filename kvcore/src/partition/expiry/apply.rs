@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use super::acquisitions::Acquisitions;
 use super::earliest::Earliest;
 use super::leases::Leases;
-use crate::engine::{Batch, Family, View, holds, keys};
+use super::record::{self, Expires, Record};
+use crate::engine::{Batch, Family, View, has_keys, keys};
 use crate::partition::apply::Partition;
 use crate::partition::elapsed::{Applied, Elapsed, Stamp, deadline};
 use crate::partition::records;
@@ -26,33 +26,21 @@ use crate::types::expiry::{Expiry, Fence, LeaseId};
 use crate::types::transaction::{Access, Part};
 use crate::types::{Change, GroupId, Kind, Outcome, Owner, Result, Revision};
 
-/// When a revision of a key expires.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Expires {
-    /// At this elapsed time, in microseconds.
-    At(u64),
-    /// With this lease.
-    With(LeaseId),
-}
-
-/// The record of a key: at most the entries of its value and of one staged value.
-pub(in crate::partition) type Record = Vec<(Revision, Expires)>;
-
-/// What apply keeps in memory.
+/// The in-memory expiry state.
 #[derive(Default)]
 pub(in crate::partition) struct State {
     elapsed: Elapsed,
     /// The term of the entry that is being applied, and the time if it has a valid stamp.
     term: u64,
     now: Option<u64>,
-    /// False if no key has a record. It only spares reads.
+    /// False if no key has a record. Used only to skip reads.
     pub(in crate::partition) used: bool,
-    /// The records that were prefetched for the batch under construction or changed by it, by engine key.
+    /// The records that were prefetched for the pending batch or changed by it, by engine key.
     pub(in crate::partition) records: HashMap<Vec<u8>, Record>,
     /// The lowest index record in that batch.
     added: Option<[u64; 2]>,
     /// Counts the expiries that were set, and wraps around. It only paces the sweep.
-    pub(super) set: Arc<AtomicUsize>,
+    pub(super) expiries_set: Arc<AtomicUsize>,
     pub(in crate::partition) applied: Applied,
     pub(in crate::partition) earliest: Earliest,
     pub(in crate::partition) leases: Leases,
@@ -64,9 +52,9 @@ impl State {
         self.elapsed =
             records::decode_or_default(view.get(Family::Meta, &keys::elapsed_time(group))?)?;
         self.applied.set(self.elapsed);
-        self.used = holds(view, Family::Meta, keys::expiry_range(group))?;
+        self.used = has_keys(view, Family::Meta, keys::expiry_range(group))?;
         if self.used {
-            self.earliest.note(Some([0, 0]));
+            self.earliest.record(Some([0, 0]));
         }
         self.leases.load(view, group)
     }
@@ -99,7 +87,7 @@ impl State {
     pub(in crate::partition) fn written(&mut self) {
         self.records = HashMap::new();
         if self.used {
-            self.earliest.note(self.added.take());
+            self.earliest.record(self.added.take());
         }
     }
 }
@@ -128,7 +116,7 @@ impl Partition {
                     0 => {
                         let outcome = self.put(key, value, batch)?;
                         self.set_ttl(key, self.header.revision, Some(ttl), batch)?;
-                        self.expiry.acquisitions.note(
+                        self.expiry.acquisitions.record(
                             self.header.revision,
                             now,
                             deadline(now, ttl),
@@ -145,7 +133,7 @@ impl Partition {
                 }
                 self.set_ttl(key, revision, ttl.filter(|_| revision != 0), batch)?;
                 if let Some(ttl) = ttl.filter(|_| revision != 0 && Fence::is_lock_key(key)) {
-                    self.expiry.acquisitions.note(revision, now, deadline(now, ttl));
+                    self.expiry.acquisitions.record(revision, now, deadline(now, ttl));
                 }
                 Ok(Outcome::Found(revision != 0))
             }
@@ -191,12 +179,12 @@ impl Partition {
         self.edit(key, &|_| false, added.map(|expires| (revision, expires)), batch).map(drop)
     }
 
-    /// When the next value of a key expires. To be asked before it is written.
+    /// When the next value of a key expires. Call before it is written.
     fn expires(&mut self, key: &[u8], expiry: Expiry, batch: &Batch) -> Result<Option<Expires>> {
         if expiry.keeps() {
             let current = self.stored(key, batch)?.revision;
             let record = self.record(&keys::expiry(self.group, key))?;
-            if let Some((_, kept)) = record.into_iter().find(|(of, _)| *of == current) {
+            if let Some(kept) = record::find(&record, current) {
                 return Ok(Some(kept));
             }
         }
@@ -209,7 +197,7 @@ impl Partition {
         })
     }
 
-    /// When each write of a transaction expires. To be asked before any is installed.
+    /// When each write of a transaction expires. Call before any is installed.
     pub(in crate::partition) fn expiries(
         &mut self,
         part: &Part<&[u8]>,
@@ -237,7 +225,12 @@ impl Partition {
         for ((write, revision), expires) in part.writes.iter().zip(revisions).zip(expiries) {
             if let (Change::Put { key, .. }, Some(expires)) = (write, expires) {
                 let current = self.stored(key, batch)?.revision;
-                self.edit(key, &|(of, _)| of == current, Some((revision, expires)), batch)?;
+                self.edit(
+                    key,
+                    &|(entry_revision, _)| entry_revision == current,
+                    Some((revision, expires)),
+                    batch,
+                )?;
             }
         }
         Ok(())
@@ -250,7 +243,7 @@ impl Partition {
         revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
-        self.edit(key, &|(of, _)| of > revision, None, batch).map(drop)
+        self.edit(key, &|(entry_revision, _)| entry_revision > revision, None, batch).map(drop)
     }
 
     fn expire(
@@ -302,7 +295,7 @@ impl Partition {
             batch.put(Family::Meta, index_key(group, entry), key);
             record.push(entry);
             state.used = true;
-            state.set.fetch_add(1, Ordering::Relaxed);
+            state.expiries_set.fetch_add(1, Ordering::Relaxed);
             if let (revision, Expires::At(deadline)) = entry {
                 state.added = state.added.into_iter().chain([[deadline, revision]]).min();
             }
@@ -316,7 +309,7 @@ impl Partition {
         Ok(removed)
     }
 
-    /// A key's record, including the batch under construction.
+    /// A key's record, including the pending batch.
     fn record(&self, stored_at: &[u8]) -> Result<Record> {
         match self.expiry.records.get(stored_at) {
             Some(record) => Ok(record.clone()),
@@ -325,7 +318,7 @@ impl Partition {
         }
     }
 
-    /// Reads what was not prefetched.
+    /// Reads a record that was not prefetched.
     pub(in crate::partition) fn read(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         match self.engine.get_cached(family, key)? {
             Some(stored) => Ok(stored),

@@ -3,19 +3,16 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 
 use super::*;
 use crate::engine::{Engine, MemoryEngine};
-use crate::partition::ReadPools;
-use crate::partition::elapsed::Reading;
 use crate::partition::entry::Entry;
-use crate::partition::watch::apply::changes;
-use crate::raft::{Apply, Reply};
+use crate::partition::fixtures::{self, HERE, delete};
+use crate::partition::watch::format::changes;
+use crate::raft::Apply;
 use crate::types::coordination::LeaseStep;
 use crate::types::level::COORDINATION;
 use crate::types::transaction::{AttemptId, Step};
 use crate::types::watch::Filter;
-use crate::types::{Command, Mutation, PartitionId, SessionId};
-use crate::wal::Position;
+use crate::types::{Command, Mutation, PartitionId};
 
-const HERE: PartitionId = PartitionId(1);
 const GROUP: GroupId = GroupId::Partition(HERE);
 const LEASE: LeaseId = LeaseId(9);
 
@@ -32,37 +29,19 @@ struct Fixture {
 impl Fixture {
     fn new() -> Fixture {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new(1 << 30));
-        let partition = Fixture::open(&engine);
+        let partition = fixtures::open(&engine);
         Fixture { engine, partition, batch: Batch::default(), index: 0, seconds: 0, stamped_in: 1 }
-    }
-
-    fn open(engine: &Arc<dyn Engine>) -> Partition {
-        let mut partition = Partition::new(HERE, engine.clone(), 10, ReadPools::default().apply);
-        partition.load().unwrap();
-        partition
     }
 
     /// Applies an entry without writing its batch.
     fn stage(&mut self, mutation: Mutation) -> Outcome {
         self.index += 1;
-        let reading = Reading { clock: [1; 8], run: [1; 8], micros: self.seconds * 1_000_000 };
         let stamp =
-            mutation.is_timed().then_some(Stamp { term: self.stamped_in, reading, since: None });
-        let (session, sequence) = (SessionId(1), self.index);
-        let command = Command {
-            owner: Default::default(),
-            session,
-            sequence,
-            lowest_unanswered: sequence,
-            not_after_ms: 1000,
-            mutation,
-        };
+            mutation.is_timed().then(|| fixtures::stamp(self.stamped_in, self.seconds * 1_000_000));
+        let command =
+            Command { lowest_unanswered: self.index, ..fixtures::command(self.index, mutation) };
         let entry = Entry { stamp, level: COORDINATION, time_ms: 1, commands: vec![command] };
-        let at = Position { term: 1, index: self.index };
-        match self.partition.apply(at, &entry.encode().unwrap(), &mut self.batch).unwrap() {
-            Reply::Outcomes(mut outcomes) => outcomes.pop().unwrap(),
-            other => panic!("{other:?}"),
-        }
+        fixtures::apply(&mut self.partition, self.index, &entry, &mut self.batch).pop().unwrap()
     }
 
     fn write(&mut self) {
@@ -81,7 +60,7 @@ impl Fixture {
     }
 
     fn has(&self, key: &str) -> bool {
-        self.engine.get(Family::Data, &keys::data(GROUP, key.as_bytes())).unwrap().is_some()
+        fixtures::get(&self.engine, key).is_some()
     }
 
     /// Whether the key survives an expiry at that time.
@@ -120,11 +99,7 @@ fn commit(part: Part) -> Mutation {
 }
 
 fn put(key: &'static str) -> Mutation {
-    Mutation::Put { key: key.into(), value: "v".into(), if_revision: None }
-}
-
-fn delete(key: &'static str) -> Mutation {
-    Mutation::Delete { key: key.into(), if_revision: None }
+    fixtures::put(key, "v")
 }
 
 fn expire(key: &'static str, ended: Option<LeaseId>) -> Mutation {
@@ -220,7 +195,7 @@ fn a_stamp_or_a_lease_check_of_another_term_is_refused() {
 }
 
 #[test]
-fn an_ended_lease_cannot_be_renewed_and_stays_until_it_is_forgotten() {
+fn ended_lease_cannot_be_renewed_and_stays_until_purged() {
     let (mut it, ttl) = (Fixture::new(), Duration::from_secs(10));
     it.run(lease(LeaseStep::Grant(ttl)));
     it.run(lease(LeaseStep::Attach(HERE)));
@@ -309,7 +284,7 @@ fn replicas_agree_however_they_batch_and_restart() {
                     .collect();
             }
             prop_assert_eq!(batching.stage(mutation.clone()), restarting.run(mutation));
-            restarting.partition = Fixture::open(&restarting.engine);
+            restarting.partition = fixtures::open(&restarting.engine);
         }
         batching.write();
         for (family, range) in keys::stored(GROUP) {

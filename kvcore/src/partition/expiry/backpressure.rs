@@ -13,10 +13,10 @@ const LARGEST_BURST: usize = 16 * BURST;
 /// The longest that one request waits.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// That of one replica.
+/// A replica's admission control for TTL writes.
 #[derive(Default)]
 pub(super) struct Backpressure {
-    /// The admitted TTLs that the sweep has not made up for; `None` unless it is behind.
+    /// Admitted TTLs not yet offset by swept keys; `None` unless the sweep is behind.
     excess: watch::Sender<Option<usize>>,
     /// Admits writes in order of arrival.
     first: Mutex<()>,
@@ -36,7 +36,7 @@ impl Backpressure {
         *self.excess.borrow()
     }
 
-    /// Waits until a write may set so many TTLs. Fails with `Overloaded` if that takes too long.
+    /// Waits until a write may set this many TTLs. Fails with `Overloaded` if that takes too long.
     pub(super) async fn admit(&self, ttls: usize) -> Result<()> {
         let admitted = async {
             let (_first, mut excess) = (self.first.lock().await, self.excess.subscribe());

@@ -1,37 +1,37 @@
-//! A lower bound of a partition's deadlines, which spares the sweep and other operations from looking for due keys.
+//! A lower bound on a partition's deadlines, which lets the sweep and other operations skip searching for due keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-/// A place in the deadline index, as deadline and revision; `None` is after its end.
-pub(super) type Place = Option<[u64; 2]>;
+/// A position in the deadline index, as deadline and revision; `None` is after its end.
+pub(super) type IndexPosition = Option<[u64; 2]>;
 
-/// Clones share it.
+/// The lower bound. Clones share it.
 #[derive(Clone, Default)]
 pub(in crate::partition) struct Earliest(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
     bounds: Mutex<Bounds>,
-    /// The lower deadline of the two plus 1, or 0 for none. Every read loads it.
+    /// The lower deadline of `bounds` plus 1, or 0 for none. Every read loads it.
     deadline: AtomicU64,
     used: AtomicBool,
 }
 
 #[derive(Default)]
 struct Bounds {
-    /// Of the records that the running sweep has taken over.
-    sweeping: Place,
-    /// Of all others.
-    pending: Place,
+    /// The bound for the records that the running sweep covers.
+    sweeping: IndexPosition,
+    /// The bound for all other records.
+    pending: IndexPosition,
 }
 
 /// The part of the index that a sweep has yet to clear. It is handed back when the sweep ends or is cancelled.
-pub(super) struct Uncleared<'a>(&'a Earliest, pub(super) Place);
+pub(super) struct Uncleared<'a>(&'a Earliest, pub(super) IndexPosition);
 
-fn lower(one: Place, other: Place) -> Place {
+fn lower(one: IndexPosition, other: IndexPosition) -> IndexPosition {
     one.into_iter().chain(other).min()
 }
 
@@ -46,8 +46,8 @@ impl Earliest {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// Notes that keys have expiries, with the lowest new place if there is one.
-    pub(super) fn note(&self, added: Place) {
+    /// Records that keys have expiries, and the lowest new index position, if any.
+    pub(super) fn record(&self, added: IndexPosition) {
         self.0.used.store(true, Ordering::Relaxed);
         if added.is_some() {
             self.change(|bounds| bounds.pending = lower(bounds.pending, added));
@@ -84,10 +84,10 @@ mod tests {
     #[test]
     fn the_bound_holds_during_a_sweep_and_after_a_cancelled_one() {
         let earliest = Earliest::default();
-        earliest.note(Some([10, 1]));
+        earliest.record(Some([10, 1]));
         drop(earliest.sweep());
         let mut sweep = earliest.sweep();
-        earliest.note(Some([20, 2]));
+        earliest.record(Some([20, 2]));
         sweep.1 = Some([30, 3]);
         assert_eq!(earliest.deadline(), Some(10));
         drop(sweep);

@@ -1,4 +1,4 @@
-//! The leases whose home is this partition. The table mirrors records in the engine, and only apply changes those.
+//! The leases that this partition stores (it is their *home*). The table mirrors engine records, which only apply changes.
 //!
 //! A lease lists every partition that may hold its keys. After it has ended, its record stays until they are deleted.
 
@@ -38,6 +38,7 @@ pub(in crate::partition) struct Leases(Arc<Mutex<Table>>);
 struct Table {
     leases: BTreeMap<LeaseId, LeaseState>,
     counts: Shares,
+    /// The limit on leases is multiplied by `2^limit_doublings`.
     limit_doublings: u32,
     /// Ended leases come first.
     by_deadline: BTreeSet<(Option<u64>, LeaseId)>,
@@ -136,8 +137,8 @@ impl Leases {
         self.0.lock().leases.get(&lease).cloned()
     }
 
-    /// Notes that a renewal has arrived, which may never be logged.
-    pub(super) fn note_renewal(&self, lease: LeaseId, now: u64) {
+    /// Records the arrival of a renewal, which may never be logged.
+    pub(super) fn record_renewal(&self, lease: LeaseId, now: u64) {
         let table = &mut *self.0.lock();
         if let Some(state) = table.leases.get(&lease) {
             table.requested.insert(lease, deadline(now, state.ttl));
@@ -147,7 +148,7 @@ impl Leases {
     pub(super) fn list(
         &self,
         wanted: &dyn Fn(Owner) -> bool,
-        most: usize,
+        max: usize,
     ) -> (usize, Vec<(LeaseId, LeaseState)>) {
         let table = self.0.lock();
         let alive = table.by_deadline.range((Some(0), LeaseId(0))..).rev();
@@ -155,28 +156,32 @@ impl Leases {
             .filter_map(|(_, lease)| table.leases.get_key_value(lease))
             .filter(|(_, state)| wanted(state.owner));
         let listed =
-            Vec::from_iter(found.by_ref().take(most).map(|(lease, state)| (*lease, state.clone())));
+            Vec::from_iter(found.by_ref().take(max).map(|(lease, state)| (*lease, state.clone())));
         (listed.len() + found.count(), listed)
     }
 
-    /// Up to `most` leases with a deadline before `now`, and as many that have ended. The latter take turns, so that those
-    /// with keys in an unavailable partition do not hold up the others. Leases last renewed before `spared` are not due,
-    /// nor are those for which a renewal has arrived within their TTL.
-    pub(super) fn overdue(&self, now: u64, spared: u64, most: usize) -> Vec<LeaseId> {
+    /// Up to `max` leases with a deadline before `now`, and up to `max` ended ones. Ended leases rotate, so that those
+    /// with keys in an unavailable partition do not block the others. Leases last renewed before `grace_start` are not
+    /// due, nor are those for which a renewal has arrived within their TTL.
+    pub(super) fn overdue(&self, now: u64, grace_start: u64, max: usize) -> Vec<LeaseId> {
         let (table, first) = (&mut *self.0.lock(), (Some(0), LeaseId(0)));
         let from = table.reported.map_or(0, |last| last.0.saturating_add(1));
-        let ended = table.by_deadline.range((None, LeaseId(from))..first).take(most);
+        let ended = table.by_deadline.range((None, LeaseId(from))..first).take(max);
         let ended: Vec<LeaseId> = ended.map(|(_, lease)| *lease).collect();
-        table.reported = ended.last().copied().filter(|_| ended.len() == most);
+        table.reported = ended.last().copied().filter(|_| ended.len() == max);
         let due = table.by_deadline.range(first..(Some(now), LeaseId(0)));
         let renewed = |lease: &LeaseId| {
-            table.leases.get(lease).is_some_and(|it| it.deadline >= Some(deadline(spared, it.ttl)))
+            table
+                .leases
+                .get(lease)
+                .is_some_and(|it| it.deadline >= Some(deadline(grace_start, it.ttl)))
         };
-        let silent = |lease: &LeaseId| table.requested.get(lease).is_none_or(|until| *until < now);
+        let no_recent_request =
+            |lease: &LeaseId| table.requested.get(lease).is_none_or(|until| *until < now);
         due.map(|(_, lease)| *lease)
             .filter(renewed)
-            .filter(silent)
-            .take(most)
+            .filter(no_recent_request)
+            .take(max)
             .chain(ended)
             .collect()
     }
@@ -188,7 +193,7 @@ mod tests {
     use crate::engine::{Engine, MemoryEngine};
 
     #[test]
-    fn a_renewal_that_is_not_logged_keeps_only_its_lease_and_for_one_ttl() {
+    fn unlogged_renewal_extends_only_its_lease_by_one_ttl() {
         const SECOND: u64 = 1_000_000;
         let (leases, group) = (Leases::default(), GroupId::Partition(PartitionId(0)));
         let apply = |lease, step, now| {
@@ -198,8 +203,8 @@ mod tests {
         for lease in [live, dead] {
             apply(lease, LeaseStep::Grant(Duration::from_secs(5)), 0);
         }
-        leases.note_renewal(live, 20 * SECOND);
-        leases.note_renewal(unknown, 20 * SECOND);
+        leases.record_renewal(live, 20 * SECOND);
+        leases.record_renewal(unknown, 20 * SECOND);
         // An earlier renewal, which has waited for the disk.
         apply(live, LeaseStep::Renew, SECOND);
         assert_eq!(leases.overdue(24 * SECOND, 0, 10), [dead]);
@@ -209,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_keeps_to_its_share_after_a_reload() {
+    fn owner_quota_survives_a_reload() {
         let (leases, group) = (Leases::default(), GroupId::Partition(PartitionId(0)));
         let engine = MemoryEngine::new(1 << 30);
         let apply = |id, step, owner| {

@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 /// Keys in flight, per worker thread.
 const KEYS: usize = 256;
 /// A command counts for at most this long, so that a partition without a quorum does not stop expiry in the others.
-const COUNTED: Duration = Duration::from_millis(250);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// What the leaders of one node share. Create it inside the node's runtime.
+/// The expiry limit shared by a node's leaders. Create it inside the node's runtime.
 pub struct ExpiryLimit {
     in_flight: Semaphore,
     deleted: AtomicU64,
@@ -33,20 +33,20 @@ impl Default for ExpiryLimit {
 }
 
 impl ExpiryLimit {
-    /// Runs the expiry of so many keys when there is room, in order of arrival.
+    /// Runs `expiry` once permits for `keys` keys are available, in FIFO order.
     pub(super) async fn run<F: Future + Unpin>(&self, keys: usize, mut expiry: F) -> F::Output {
         if keys == 0 {
             return expiry.await;
         }
         let permit = self.in_flight.acquire_many(keys.min(KEYS) as u32).await;
-        if let Ok(done) = tokio::time::timeout(COUNTED, &mut expiry).await {
+        if let Ok(done) = tokio::time::timeout(PERMIT_TIMEOUT, &mut expiry).await {
             return done;
         }
         drop(permit);
         expiry.await
     }
 
-    /// Keeps operations from logging the expiry of their keys, or allows it again.
+    /// Suspends or resumes expiry on access.
     pub fn suspend(&self, suspended: bool) {
         self.suspended.store(suspended, Ordering::Relaxed);
     }
@@ -74,17 +74,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn commands_wait_for_room_but_not_for_a_stalled_one() {
-        let (limit, begun) = (ExpiryLimit::default(), Instant::now());
+    async fn commands_wait_for_permits_but_not_for_a_stalled_command() {
+        let (limit, start_time) = (ExpiryLimit::default(), Instant::now());
         let commands = [(KEYS / 2, 10), (KEYS / 2, 10), (KEYS, 60_000), (1, 10), (0, 10)];
         let started = commands.map(|(keys, millis)| {
             let command = async move {
-                let started = begun.elapsed();
+                let started = start_time.elapsed();
                 sleep(Duration::from_millis(millis)).await;
                 started.as_millis()
             };
             limit.run(keys, command.boxed())
         });
-        assert_eq!(join_all(started).await, [0, 0, 10, 10 + COUNTED.as_millis(), 0]);
+        assert_eq!(join_all(started).await, [0, 0, 10, 10 + PERMIT_TIMEOUT.as_millis(), 0]);
     }
 }

@@ -29,26 +29,26 @@ use crate::types::expiry::{Expiry, LeaseId};
 use crate::types::transaction::Access;
 use crate::types::{Error, Mutation, Outcome, Owner, ReplicaId, Result};
 
-/// Keys per command: under the node's limit, and at most. Their bytes at most.
+/// Keys per command under the node's limit, and the maximum keys and key bytes of any command.
 pub(super) const KEYS: usize = 128;
-pub(super) const MOST_KEYS: usize = 1000;
+pub(super) const MAX_KEYS: usize = 1000;
 pub(super) const KEY_BYTES: usize = 256 * 1024;
 /// Commands that operations have in flight for their overdue keys. More would fill the proposal queue.
 const ON_ACCESS: usize = 256;
 /// The sweep is behind if the keys that it deletes were due this long ago.
 const MAX_LAG: Duration = Duration::from_secs(1);
-/// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
+/// A new leader gives the holders of earlier leases this long to find it and renew. Also applies after a stall.
 const GRACE: Duration = Duration::from_secs(3);
 const STALL: Duration = Duration::from_secs(1);
-/// How often the release of a lease looks again for writes and locks that are in its way.
-const PAUSE: Duration = Duration::from_millis(20);
+/// How often the release of a lease polls for writes and locks that block it.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest that a leadership transfer waits for the time to be logged.
 const TICK_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Attachments = Arc<Mutex<BTreeSet<(LeaseId, u64)>>>;
 
-/// What a replica keeps for expiry besides the replicated state.
-pub(in crate::partition) struct Sweeper {
+/// A replica's non-replicated expiry state.
+pub(crate) struct Sweeper {
     stamper: Stamper,
     pub(super) earliest: Earliest,
     pub(super) limit: Arc<ExpiryLimit>,
@@ -84,8 +84,8 @@ impl Drop for Attaching {
 
 /// The keys of the next command, and how many of them count towards the node's limit. Each expiry that was set since the
 /// last command exempts two keys, so that the limit cannot make the sweep slower than a steady stream of writes.
-fn step(expiries_set: usize) -> (usize, usize) {
-    let exempt = expiries_set.saturating_mul(2).min(MOST_KEYS);
+fn next_batch_size(expiries_set: usize) -> (usize, usize) {
+    let exempt = expiries_set.saturating_mul(2).min(MAX_KEYS);
     let counted = if exempt < KEYS { KEYS } else { 0 };
     (exempt + counted, counted)
 }
@@ -103,13 +103,45 @@ impl Sweeper {
             earliest: state.earliest.clone(),
             leases: state.leases.clone(),
             acquisitions: state.acquisitions.clone(),
-            expiries_set: state.set.clone(),
+            expiries_set: state.expiries_set.clone(),
             backpressure: Backpressure::default(),
             running: tokio::sync::Mutex::default(),
             serving: Mutex::default(),
             attaching: Arc::default(),
             serial: AtomicU64::default(),
         }
+    }
+
+    /// The partition's elapsed time.
+    pub(in crate::partition) fn elapsed_time(&self) -> u64 {
+        self.stamper.now()
+    }
+
+    /// Delays a write that gives keys a TTL while the sweep is behind. Locks, claims and renewals never wait.
+    ///
+    /// # Errors
+    /// `Overloaded` if the sweep does not catch up in time.
+    pub(crate) async fn admit_ttls(&self, mutation: &Mutation) -> Result<()> {
+        let has_ttl = |expiry: &Expiry| matches!(expiry, Expiry::After(_) | Expiry::KeepOr(_));
+        let ttls = match mutation {
+            Mutation::Coordinate(Coordination::Increment { ttl: Some(_), .. }) => 1,
+            _ => mutation.expiries().map_or(0, |all| all.iter().filter(has_ttl).count()),
+        };
+        let backpressure = &self.backpressure;
+        if ttls == 0 || backpressure.excess().is_none() {
+            return Ok(());
+        }
+        match mutation {
+            // Its transaction holds locks in other partitions.
+            Mutation::Prepare { .. } => backpressure.admit_now(ttls),
+            _ => backpressure.admit(ttls).boxed().await,
+        }
+    }
+
+    /// Keeps this leader from ending a lease for one TTL. Call it when a renewal arrives: its holder is alive, even if a
+    /// full or stalled disk keeps the renewal out of the log.
+    pub(crate) fn record_renewal(&self, lease: LeaseId) {
+        self.leases.record_renewal(lease, self.stamper.now());
     }
 }
 
@@ -124,11 +156,6 @@ impl Replica {
         self.sweeper.leases.len()
     }
 
-    /// The partition's elapsed time.
-    pub(in crate::partition) fn elapsed_time(&self) -> u64 {
-        self.sweeper.stamper.now()
-    }
-
     /// The time until a deadline.
     pub fn time_until(&self, deadline: u64) -> Duration {
         Duration::from_micros(deadline.saturating_sub(self.sweeper.stamper.now()))
@@ -141,28 +168,7 @@ impl Replica {
             || self.has_deadlines() && self.sweeper.stamper.tick_is_due()
     }
 
-    /// Delays a write that gives keys a TTL while the sweep is behind. Locks, claims and renewals never wait.
-    ///
-    /// # Errors
-    /// `Overloaded` if the sweep makes no room in time.
-    pub async fn admit_ttls(&self, mutation: &Mutation) -> Result<()> {
-        let has_ttl = |expiry: &Expiry| matches!(expiry, Expiry::After(_) | Expiry::KeepOr(_));
-        let ttls = match mutation {
-            Mutation::Coordinate(Coordination::Increment { ttl: Some(_), .. }) => 1,
-            _ => mutation.expiries().map_or(0, |all| all.iter().filter(has_ttl).count()),
-        };
-        let backpressure = &self.sweeper.backpressure;
-        if ttls == 0 || backpressure.excess().is_none() {
-            return Ok(());
-        }
-        match mutation {
-            // Its transaction holds locks in other partitions.
-            Mutation::Prepare { .. } => backpressure.admit_now(ttls),
-            _ => backpressure.admit(ttls).boxed().await,
-        }
-    }
-
-    /// Logs the time.
+    /// Writes the elapsed time to the Raft log.
     ///
     /// # Errors
     /// As [`write`](Replica::write).
@@ -174,20 +180,20 @@ impl Replica {
     /// Transfers the leadership. It logs the time first, because the new leader may have started after the last stamp.
     ///
     /// # Errors
-    /// As [`Group::hand_over`](crate::raft::Group::hand_over).
-    pub async fn hand_over(&self, to: ReplicaId) -> Result<()> {
+    /// As [`Group::transfer_leadership`](crate::raft::Group::transfer_leadership).
+    pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<()> {
         if self.has_deadlines() {
             drop(tokio::time::timeout(TICK_TIMEOUT, self.tick()).await);
         }
-        self.group().hand_over(to).await
+        self.group().transfer_leadership(to).await
     }
 
-    /// Deletes the keys whose TTL is over.
+    /// Deletes the keys whose TTL has passed.
     ///
     /// # Errors
     /// As [`write`](Replica::write) and [`read`](Replica::read).
     pub async fn expire_keys(&self) -> Result<()> {
-        let (sweeper, group) = (&self.sweeper, self.group().tag().group);
+        let (sweeper, group) = (&self.sweeper, self.group_id());
         let _running = sweeper.running.lock().await;
         let mut uncleared = sweeper.earliest.sweep();
         if let Some(from) = uncleared.1 {
@@ -219,14 +225,15 @@ impl Replica {
         loop {
             let before = std::mem::replace(&mut seen, expiries_set());
             let excess = backpressure.excess().unwrap_or(0);
-            let (most, counted) = step(seen.wrapping_sub(before).max(excess));
+            let (max, counted) = next_batch_size(seen.wrapping_sub(before).max(excess));
             let (index, keys): (Vec<_>, Vec<_>) =
-                self.index(range.clone(), most).await?.into_iter().unzip();
+                self.index(range.clone(), max).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
             if ended.is_none() && throttle.is_none() {
                 let [deadline, _] = records::numbers(last)?;
-                let is_behind = self.elapsed_time().saturating_sub(deadline) > micros(MAX_LAG);
+                let is_behind =
+                    self.sweeper.elapsed_time().saturating_sub(deadline) > micros(MAX_LAG);
                 throttle = is_behind.then(|| backpressure.throttle());
             }
             let skipped = self.expire(keys.clone(), counted, ended).await?;
@@ -251,7 +258,7 @@ impl Replica {
         }
     }
 
-    /// Proposes one expiry, of whose keys up to `counted` count towards the limit. True if it skipped a key.
+    /// Proposes one expiry command; up to `counted` of its keys count towards the limit. True if it skipped a key.
     pub(super) async fn expire(
         &self,
         keys: Vec<Bytes>,
@@ -272,14 +279,13 @@ impl Replica {
         Ok(skipped)
     }
 
-    async fn index(&self, range: Range<Vec<u8>>, most: usize) -> Result<Vec<(Bytes, Bytes)>> {
+    async fn index(&self, range: Range<Vec<u8>>, max: usize) -> Result<Vec<(Bytes, Bytes)>> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let view = self.group().look(|| self.engine.view())?;
-        let page =
-            self.readers.read(move || view.scan(Family::Meta, range, false, most, KEY_BYTES));
-        self.sound(page.await)
+        let view = self.engine_view()?;
+        let page = self.readers.read(move || view.scan(Family::Meta, range, false, max, KEY_BYTES));
+        self.check_read(page.await)
     }
 
     /// The record of a lease, as applied here.
@@ -287,15 +293,9 @@ impl Replica {
         self.sweeper.leases.get(lease)
     }
 
-    /// Keeps this leader from ending a lease for one TTL. Call it when a renewal arrives: its holder is alive, even if a
-    /// full or stalled disk keeps the renewal out of the log.
-    pub fn note_renewal(&self, lease: LeaseId) {
-        self.sweeper.leases.note_renewal(lease, self.sweeper.stamper.now());
-    }
-
-    /// Leases that should be ended, or whose keys remain to be deleted: up to `most` of each. Call it regularly. With `grace`,
-    /// it spares the leases whose holders have had no time to renew since this replica began to serve.
-    pub fn overdue_leases(&self, most: usize, grace: bool) -> Vec<LeaseId> {
+    /// Up to `max` leases to end, and up to `max` whose keys remain to be deleted. Call it regularly. With `grace`,
+    /// skips leases whose holders have had no time to renew since this replica began to serve.
+    pub fn overdue_leases(&self, max: usize, grace: bool) -> Vec<LeaseId> {
         let Some(term) = self.group().leads_in() else { return Vec::new() };
         let (sweeper, now) = (&self.sweeper, Instant::now());
         let mut serving = sweeper.serving.lock();
@@ -310,11 +310,11 @@ impl Replica {
         if self.leases() == 0 {
             return Vec::new();
         }
-        let spared = if grace && now - serving.since < GRACE { serving.elapsed } else { 0 };
-        sweeper.leases.overdue(sweeper.stamper.now(), spared, most)
+        let grace_start = if grace && now - serving.since < GRACE { serving.elapsed } else { 0 };
+        sweeper.leases.overdue(sweeper.stamper.now(), grace_start, max)
     }
 
-    /// Announces a write under a lease. Call it before asking the lease's home whether the lease is alive.
+    /// Registers a write under a lease. Call it before checking the lease at its home partition.
     pub fn begin_attaching(&self, lease: LeaseId) -> Attaching {
         let entry = (lease, self.sweeper.serial.fetch_add(1, Ordering::SeqCst));
         self.sweeper.attaching.lock().insert(entry);
@@ -330,16 +330,16 @@ impl Replica {
         let term = self.term()?;
         let earlier = (lease, 0)..(lease, self.sweeper.serial.load(Ordering::SeqCst));
         while self.sweeper.attaching.lock().range(earlier.clone()).next().is_some() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.catch_up().await?;
         if self.term()? != term {
             return Err(self.not_the_leader());
         }
-        let group = self.group().tag().group;
+        let group = self.group_id();
         let all = keys::by_lease(group, [lease.0, 0])..keys::by_lease(group, [lease.0, u64::MAX]);
         while self.clear(all.clone(), Some(lease)).await?.is_some() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -351,7 +351,7 @@ mod tests {
 
     #[test]
     fn the_sweep_outpaces_writes_and_is_limited_without_them() {
-        let steps = [0, 10, 64, 400, usize::MAX].map(step);
+        let steps = [0, 10, 64, 400, usize::MAX].map(next_batch_size);
         assert_eq!(steps, [(128, 128), (148, 128), (128, 0), (800, 0), (1000, 0)]);
     }
 }

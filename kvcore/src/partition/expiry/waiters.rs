@@ -1,6 +1,6 @@
 //! Requests that wait at the leader for a lock, oldest first.
 //!
-//! A release proposes the first waiter's command right behind its own, so the hand-over normally takes one log entry. The
+//! A release proposes the first waiter's command right after its own, so the handoff normally takes one log entry. The
 //! queue affects only speed and fairness: every acquisition is a put-if-absent, deduplicated by its session.
 
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ use crate::types::coordination::Coordination;
 use crate::types::transaction::Priority;
 use crate::types::{Command, Consistency, Mutation, Outcome, Result};
 
-/// The longest that a request waits. Its client then asks again, and keeps its turn.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// The longest that a request waits. The client then retries with the same priority.
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// A waiter's command. Dropping the sender tells the waiter to propose it itself.
+/// A waiter's command. Dropping the sender makes the waiter propose it itself.
 type Waiter = (Command, oneshot::Sender<Outcome>);
 
 /// The waiters of one replica.
@@ -53,7 +53,8 @@ impl Waiters {
         }
         self.change(|queues| {
             let oldest = (key.clone(), Priority { began_ms: 0, nonce: 0 });
-            let (first, _) = queues.range(oldest..).next().filter(|((of, _), _)| of == key)?;
+            let (first, _) =
+                queues.range(oldest..).next().filter(|((lock_key, _), _)| lock_key == key)?;
             queues.remove(&first.clone())
         })
     }
@@ -72,24 +73,25 @@ impl Replica {
     pub async fn write_or_acquire(
         &self,
         command: Command,
-        held: Box<dyn Send>,
+        guard: Box<dyn Send>,
         timeout: Duration,
     ) -> Result<Outcome> {
         if let Mutation::Coordinate(Coordination::Acquire { key, wait: Some(wait), .. }) =
             &command.mutation
         {
-            let ((priority, wait), (tell, told)) = (**wait, oneshot::channel());
+            let ((priority, wait), (sender, receiver)) = (**wait, oneshot::channel());
             let queued = Queued(&self.waiters, (key.clone(), priority));
-            self.waiters.change(|queues| queues.insert(queued.1.clone(), (command.clone(), tell)));
+            self.waiters
+                .change(|queues| queues.insert(queued.1.clone(), (command.clone(), sender)));
             if self.read(key, Consistency::Stale).await?.0.is_some() {
-                let wait = wait.min(LONGEST_WAIT).min(timeout / 2);
-                if let Ok(Ok(outcome)) = tokio::time::timeout(wait, told).await {
+                let wait = wait.min(MAX_WAIT).min(timeout / 2);
+                if let Ok(Ok(outcome)) = tokio::time::timeout(wait, receiver).await {
                     return self.proposer.result_of(outcome);
                 }
             }
         }
-        self.admit_ttls(&command.mutation).await?;
-        self.write_in_turn(command, held, timeout / 2).await
+        self.sweeper.admit_ttls(&command.mutation).await?;
+        self.write_in_turn(command, guard, timeout / 2).await
     }
 
     /// Applies a conditional delete, which may release a lock.
@@ -99,12 +101,12 @@ impl Replica {
     pub async fn release(
         &self,
         command: Command,
-        held: Box<dyn Send>,
+        guard: Box<dyn Send>,
         timeout: Duration,
     ) -> Result<Outcome> {
         let key = command.mutation.key().cloned().unwrap_or_default();
-        let release = self.write_in_turn(command, held, timeout);
-        let Some((next, tell)) = self.waiters.take_first(&key) else {
+        let release = self.write_in_turn(command, guard, timeout);
+        let Some((next, sender)) = self.waiters.take_first(&key) else {
             // Also after a conflict: an earlier, cancelled request may have released it.
             let released = release.await;
             self.waiters.wake(&key);
@@ -115,7 +117,7 @@ impl Replica {
                 Ok(Outcome::Contended) | Err(_) => false,
                 Ok(outcome) => {
                     let acquired = matches!(outcome, Outcome::Put { .. });
-                    drop(tell.send(outcome));
+                    drop(sender.send(outcome));
                     acquired
                 }
             }
@@ -130,7 +132,12 @@ impl Replica {
     /// The number of requests that wait here for the lock with this key.
     pub fn waiters_of(&self, key: &Bytes) -> usize {
         let oldest = (key.clone(), Priority { began_ms: 0, nonce: 0 });
-        self.waiters.queues.lock().range(oldest..).take_while(|((of, _), _)| of == key).count()
+        self.waiters
+            .queues
+            .lock()
+            .range(oldest..)
+            .take_while(|((lock_key, _), _)| lock_key == key)
+            .count()
     }
 
     /// The number of requests that wait for a lock here.

@@ -1,13 +1,16 @@
-//! Applies the stages of a declaration.
+//! Applies the stages of a key group declaration: fence the prefix, then activate or cancel the rule.
 
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::apply::Partition;
 use crate::partition::records;
 use crate::types::key_groups::{Colocation, Counters, Declaration, Rules, Stage};
-use crate::types::transaction::{Check, behind};
-use crate::types::{Bug, GroupId, Kind, Layout, Outcome, Result, planted};
+use crate::types::transaction::{Check, prefix_end};
+use crate::types::{Bug, GroupId, Kind, Layout, Outcome, Result, injected};
 
 /// The stored record. A partition has none before the first declaration.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -22,6 +25,9 @@ pub(in crate::partition) struct Record {
     #[serde(skip)]
     tokens: (u64, u64),
 }
+
+/// The record, which changes when a stage is applied and so is never older than the engine. Clones share it.
+pub(in crate::partition) type Shared = Arc<RwLock<Record>>;
 
 impl Record {
     pub(in crate::partition) fn restored(roots: u16, rules: Rules) -> Record {
@@ -51,7 +57,7 @@ impl Record {
             None => self
                 .fence
                 .as_ref()
-                .is_none_or(|rule| !key.starts_with(&rule.prefix) || planted(Bug::SkippedFence)),
+                .is_none_or(|rule| !key.starts_with(&rule.prefix) || injected(Bug::SkippedFence)),
         }
     }
 }
@@ -72,7 +78,7 @@ impl Partition {
                 return Ok(Outcome::Contended);
             }
             Stage::Fence => {
-                let end = behind(&rule.prefix);
+                let end = prefix_end(&rule.prefix);
                 let empty = Check::Range { start: &*rule.prefix, end: end.as_deref() };
                 if self.failed_check(&[(0, empty)], batch)?.is_some() {
                     return Ok(Outcome::Refused { code: Kind::Conflict.code(), revision: None });
@@ -90,7 +96,7 @@ impl Partition {
             // A key that another leaf has deleted may return here. Its revision must grow, and no watch may reorder its events.
             self.raise_revision(counters.revision);
             self.journal.unsubscribe_affected(rule, batch)?;
-            // A retry that another leaf no longer recognizes must be too late here as well.
+            // A retry that another leaf no longer recognizes must be expired here as well.
             self.advance_time(counters.time_ms);
         }
         self.store_key_groups(record, batch).map(|()| outcome)

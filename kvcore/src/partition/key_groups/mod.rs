@@ -1,64 +1,9 @@
 //! A partition's own copy of the rules for key groups. ADR 0027 describes the protocol.
 //!
 //! - `apply` logs the stages of a declaration.
-//! - This file refuses requests that were routed by outdated rules.
+//! - `routing` rejects requests that were routed by outdated rules.
 //!
 //! Invariant: at any time at most one leaf accepts a write of a key, or reports it as absent.
 
 pub(super) mod apply;
-
-use std::sync::Arc;
-
-use parking_lot::RwLock;
-
-use self::apply::Record;
-use super::replica::Replica;
-use crate::types::key_groups::Rules;
-use crate::types::watch::Filter;
-use crate::types::{Error, Kind, Result};
-
-/// The record, which changes when a stage is applied and so is never older than the engine. Clones share it.
-pub(super) type Shared = Arc<RwLock<Record>>;
-
-fn being_declared() -> Error {
-    let message = "a key group is being declared for this prefix, or the node has not learned of it yet; retry later";
-    Error::new(Kind::Unavailable, message).blocked()
-}
-
-impl Replica {
-    /// Checks that the keys are neither fenced nor in a group of another leaf. A read must call it after finding one absent.
-    ///
-    /// # Errors
-    /// `Unavailable`.
-    pub fn check_placed<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> Result<()> {
-        let record = self.key_groups.read();
-        match record.is_unused() || keys.all(|key| record.accepts(key)) {
-            true => Ok(()),
-            false => Err(being_declared()),
-        }
-    }
-
-    /// The rules, which include all that affect a filter.
-    ///
-    /// # Errors
-    /// `Unavailable` while one that does is being declared.
-    pub fn rules_for(&self, filter: Filter<&[u8]>) -> Result<Rules> {
-        let record = self.key_groups.read();
-        match record.fence.as_ref().is_some_and(|rule| rule.affects(filter)) {
-            true => Err(being_declared()),
-            false => Ok(record.rules.clone()),
-        }
-    }
-
-    /// Checks that no rule can be active besides these.
-    ///
-    /// # Errors
-    /// `Unavailable`.
-    pub fn check_rules(&self, rules: &Rules) -> Result<()> {
-        let record = self.key_groups.read();
-        match record.rules.version() + u32::from(record.fence.is_some()) <= rules.version() {
-            true => Ok(()),
-            false => Err(being_declared()),
-        }
-    }
-}
+mod routing;

@@ -1,6 +1,6 @@
 //! Indexes the states of jobs, and applies claims.
 //!
-//! Invariant: the index follows every put and delete of a state key, whoever makes it. Ready and dead jobs are in doubly
+//! Invariant: the index follows every put and delete of a state key, by any command. Ready and dead jobs are in doubly
 //! linked lists, so every step is a few point reads, and none passes over deleted keys.
 
 use std::collections::{BTreeSet, HashMap};
@@ -17,9 +17,9 @@ use crate::partition::records;
 use crate::types::command::integer;
 use crate::types::queue::{JobId, JobState, Phase};
 use crate::types::transaction::Access;
-use crate::types::{Bug, Result, Revision, planted};
+use crate::types::{Bug, Result, Revision, injected};
 
-/// A claim gives up after so many jobs that transactions have locked.
+/// A claim stops after skipping this many jobs that transactions have locked.
 const LOCKED_JOBS: usize = 256;
 
 /// The record of a queue that has jobs.
@@ -47,12 +47,12 @@ pub(super) struct Links {
     pub(super) since_ms: u64,
 }
 
-/// What apply keeps in memory.
+/// The in-memory queue state.
 #[derive(Default)]
 pub(in crate::partition) struct State {
-    /// The records that the batch under construction changes, by engine key.
+    /// The records that the pending batch changes, by engine key.
     unwritten: HashMap<Vec<u8>, Option<Bytes>>,
-    /// The queues in which it makes a job ready.
+    /// The queues in which that batch makes a job ready.
     filled: BTreeSet<Vec<u8>>,
     pub(in crate::partition) consumers: Consumers,
 }
@@ -65,7 +65,7 @@ impl State {
 }
 
 impl Partition {
-    /// Without their rule, keys that look like those of a queue are ordinary ones.
+    /// Parses a job's state key. Without the queues' key group rule, such keys are ordinary keys.
     fn job_of<'a>(&self, key: &'a [u8]) -> Option<(&'a [u8], JobId)> {
         JobId::of_state_key(key).filter(|_| self.key_groups.rules.is_grouped(key))
     }
@@ -74,7 +74,7 @@ impl Partition {
         Ok(self.stored(key, batch)?.integer.and_then(JobState::decode))
     }
 
-    /// To be called before any key is put or, without a value, deleted.
+    /// Updates the job index. Call before every put, and with `None` before every delete.
     pub(in crate::partition) fn index_job(
         &mut self,
         key: &[u8],
@@ -126,7 +126,7 @@ impl Partition {
             let attempts =
                 self.job_state(&key, batch)?.map_or(0, |state| state.attempts).saturating_add(1);
             let phase = match attempts < max_attempts {
-                true if planted(Bug::JobClaimedTwice) => Phase::Ready,
+                true if injected(Bug::JobClaimedTwice) => Phase::Ready,
                 true => Phase::Claimed,
                 false => Phase::ClaimedLast,
             };
@@ -191,7 +191,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns the links as they were.
+    /// Returns the previous links.
     fn edit_links(
         &mut self,
         prefix: &[u8],
@@ -199,33 +199,33 @@ impl Partition {
         edit: impl FnOnce(&mut Links),
         batch: &mut Batch,
     ) -> Result<Links> {
-        let at = keys::job_links(self.group, &id.state_key(prefix));
-        let before: Links = self.queue_record(&at)?;
+        let engine_key = keys::job_links(self.group, &id.state_key(prefix));
+        let before: Links = self.queue_record(&engine_key)?;
         let mut links = before;
         edit(&mut links);
-        self.set_queue_record(at, &links, batch).map(|()| before)
+        self.set_queue_record(engine_key, &links, batch).map(|()| before)
     }
 
-    fn queue_record<T: DeserializeOwned + Default>(&self, at: &[u8]) -> Result<T> {
-        records::decode_or_default(match self.queues.unwritten.get(at) {
+    fn queue_record<T: DeserializeOwned + Default>(&self, engine_key: &[u8]) -> Result<T> {
+        records::decode_or_default(match self.queues.unwritten.get(engine_key) {
             Some(stored) => stored.clone(),
-            None => self.read(Family::Meta, at)?,
+            None => self.read(Family::Meta, engine_key)?,
         })
     }
 
     /// The default value is not stored.
     fn set_queue_record<T: Serialize + Default + PartialEq>(
         &mut self,
-        at: Vec<u8>,
+        engine_key: Vec<u8>,
         record: &T,
         batch: &mut Batch,
     ) -> Result<()> {
         let stored = (*record != T::default()).then(|| records::encode(record)).transpose()?;
         match &stored {
-            Some(bytes) => batch.put(Family::Meta, &at, bytes),
-            None => batch.delete(Family::Meta, &at),
+            Some(bytes) => batch.put(Family::Meta, &engine_key, bytes),
+            None => batch.delete(Family::Meta, &engine_key),
         }
-        self.queues.unwritten.insert(at, stored.map(Bytes::from));
+        self.queues.unwritten.insert(engine_key, stored.map(Bytes::from));
         Ok(())
     }
 }

@@ -11,16 +11,16 @@ use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::types::coordination::Coordination;
 use crate::types::queue::JobId;
-use crate::types::transaction::{Access, behind};
+use crate::types::transaction::{Access, prefix_end};
 use crate::types::{Command, Consistency, Error, Mutation, Outcome, Result, Revision};
 
 /// The longest that one request waits for a job.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The pause while transactions have locked the ready jobs.
 const PAUSE: Duration = Duration::from_millis(20);
 
 fn limit_wait(wait_ms: u32, timeout: Duration) -> Duration {
-    Duration::from_millis(wait_ms.into()).min(LONGEST_WAIT).min(timeout / 2)
+    Duration::from_millis(wait_ms.into()).min(MAX_WAIT).min(timeout / 2)
 }
 
 impl Replica {
@@ -47,7 +47,7 @@ impl Replica {
             let turn = tokio::time::timeout_at(deadline, consumer.turn(|| self.ready_jobs(queue)));
             let turn = turn.await.ok().transpose()?;
             if turn.is_none() && self.has_no_ready_job(queue).await? {
-                // An earlier try may have taken the last one.
+                // An earlier attempt may have claimed the last job.
                 break self
                     .earlier_answer((command.session, command.sequence), command.not_after_ms)
                     .await?;
@@ -71,7 +71,7 @@ impl Replica {
         }
     }
 
-    /// Waits among the consumers of a queue until it has a ready job or the time is over, and claims nothing.
+    /// Waits in line with a queue's consumers for a ready job or the timeout, without claiming.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
@@ -88,21 +88,24 @@ impl Replica {
 
     /// Waits until every change to a queue that committed before the call is applied here.
     pub(super) async fn await_queue(&self, queue: &[u8]) -> Result<()> {
-        self.prove(Consistency::Linearizable).await?;
-        self.wait_for(self.locks.writers(Access::Range(queue, behind(queue).as_deref()))).await?;
+        self.ensure_fresh(Consistency::Linearizable).await?;
+        self.wait_for(self.locks.writers(Access::Range(queue, prefix_end(queue).as_deref())))
+            .await?;
         self.check_placed([queue].into_iter())
     }
 
     async fn ready_jobs(&self, queue: &[u8]) -> Result<u64> {
-        let at = keys::queue(self.group().tag().group, queue);
-        let stored =
-            match self.group().look(|| self.engine.get_cached(Family::Meta, &at)).transpose() {
-                Some(stored) => stored,
-                None => {
-                    let (group, engine) = (self.group().clone(), self.engine.clone());
-                    self.readers.read(move || group.look(|| engine.get(Family::Meta, &at))).await
-                }
-            };
-        Ok(self.sound(stored.and_then(records::decode_or_default::<Queue>))?.ready.length)
+        let engine_key = keys::queue(self.group_id(), queue);
+        let cached = self.group().read_state(|| self.engine.get_cached(Family::Meta, &engine_key));
+        let stored = match cached.transpose() {
+            Some(stored) => stored,
+            None => {
+                let (group, engine) = (self.group().clone(), self.engine.clone());
+                self.readers
+                    .read(move || group.read_state(|| engine.get(Family::Meta, &engine_key)))
+                    .await
+            }
+        };
+        Ok(self.check_read(stored.and_then(records::decode_or_default::<Queue>))?.ready.length)
     }
 }

@@ -39,7 +39,7 @@ fn stats(
 }
 
 impl Replica {
-    /// The counts of a queue, and up to `dead` of its oldest dead jobs, each with the time of its death.
+    /// The counts of a queue, and up to `dead` of its oldest dead jobs, each with the time it was dead-lettered.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
@@ -50,7 +50,7 @@ impl Replica {
         readers: &Readers,
     ) -> Result<(QueueStats, Vec<(JobId, u64)>)> {
         self.await_queue(&prefix).await?;
-        let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        let (view, group) = (self.engine_view()?, self.group_id());
         let (history, now_ms) = (self.log_history.clone(), self.time.now_ms());
         let read = readers.read(move || {
             let queue: Queue =
@@ -70,7 +70,7 @@ impl Replica {
             }
             Ok((stats(view.as_ref(), group, &prefix, queue, &history)?, listed))
         });
-        self.sound(read.await)
+        self.check_read(read.await)
     }
 
     /// Logs the jobs that are dead after the expiry of these keys.
@@ -94,7 +94,7 @@ impl Replica {
         if !self.key_groups.read().rules.contains(&Colocation::QUEUES) {
             return Ok(Vec::new());
         }
-        let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        let (view, group) = (self.engine_view()?, self.group_id());
         let all = keys::queue(group, &[])..keys::job_links(group, &[]);
         let (skipped, history) = (all.start.len(), &self.log_history);
         let found = view.scan(Family::Meta, all, false, COUNTED_QUEUES, limits::PAGE_BYTES)?;

@@ -10,15 +10,15 @@ use tokio::sync::Notify;
 
 use crate::types::Result;
 
-/// Those of one replica. Clones share them.
+/// A replica's waiting consumers. Clones share them.
 #[derive(Clone, Default)]
 pub(in crate::partition) struct Consumers(Arc<Mutex<BTreeMap<Bytes, Counted>>>);
 
-/// A line with its number of consumers.
-type Counted = (Arc<Line>, usize);
+/// A wait list with its number of consumers.
+type Counted = (Arc<WaitList>, usize);
 
 #[derive(Default)]
-struct Line {
+struct WaitList {
     /// Held by the consumer that has waited longest, which alone is woken.
     first: tokio::sync::Mutex<()>,
     changed: Notify,
@@ -26,26 +26,26 @@ struct Line {
     in_flight: AtomicU64,
 }
 
-/// One request's place in its line.
+/// One request's entry in a wait list.
 pub(super) struct Consumer<'a> {
     all: &'a Consumers,
     queue: Bytes,
-    line: Arc<Line>,
+    list: Arc<WaitList>,
 }
 
 /// Counts a claim as in flight.
-pub(super) struct Proposing<'a>(&'a Line);
+pub(super) struct Proposing<'a>(&'a WaitList);
 
 impl Consumers {
     pub(super) fn join(&self, queue: &Bytes) -> Consumer<'_> {
         let mut all = self.0.lock();
-        let (line, count) = all.entry(queue.clone()).or_default();
+        let (list, count) = all.entry(queue.clone()).or_default();
         *count += 1;
-        Consumer { all: self, queue: queue.clone(), line: line.clone() }
+        Consumer { all: self, queue: queue.clone(), list: list.clone() }
     }
 
     pub(super) fn wake(&self, queue: &[u8]) {
-        self.0.lock().get(queue).iter().for_each(|(line, _)| line.changed.notify_waiters());
+        self.0.lock().get(queue).iter().for_each(|(list, _)| list.changed.notify_waiters());
     }
 }
 
@@ -55,13 +55,13 @@ impl Consumer<'_> {
         &self,
         ready: impl Fn() -> F,
     ) -> Result<Proposing<'_>> {
-        let _first = self.line.first.lock().await;
+        let _first = self.list.first.lock().await;
         loop {
             let (changed, in_flight) =
-                (self.line.changed.notified(), self.line.in_flight.load(Ordering::SeqCst));
+                (self.list.changed.notified(), self.list.in_flight.load(Ordering::SeqCst));
             if ready().await? > in_flight {
-                self.line.in_flight.fetch_add(1, Ordering::SeqCst);
-                return Ok(Proposing(&self.line));
+                self.list.in_flight.fetch_add(1, Ordering::SeqCst);
+                return Ok(Proposing(&self.list));
             }
             changed.await;
         }

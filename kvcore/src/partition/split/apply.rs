@@ -1,7 +1,7 @@
 //! Applies the commands of a split.
 //!
 //! Revisions stay unique within a root, which a restore into unsplit partitions relies on: a leaf counts in steps of 2 to
-//! the power of its depth, and each leaf has another remainder.
+//! the power of its depth, and each leaf has a different remainder.
 
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +39,7 @@ impl Record {
 }
 
 impl Partition {
-    /// Seals the partition for a split, or else cancels that split. The outcome says whether it is sealed.
+    /// Seals the partition for a split, or else cancels that split. The outcome is whether it is sealed.
     pub(in crate::partition) fn decide_split(
         &mut self,
         split: ReplicaId,

@@ -3,7 +3,7 @@
 //! The copy is local and is not logged. A key that changes after it was copied is copied again, so after the seal the result
 //! depends only on the sealed state, and is the same on every node.
 //!
-//! Where the engine offers it, large amounts of data go into files that it ingests, which spares flushes and compactions.
+//! Where the engine offers it, large amounts of data go into files that it ingests, which avoids flushes and compactions.
 //! Changed keys wait while files are open, because ingesting would overwrite them.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -13,13 +13,12 @@ use super::apply::Record;
 use super::tracker::{CHANGED_BYTES, KEY_OVERHEAD, Tracker, Tracking};
 use crate::engine::keys::{self, Subject};
 use crate::engine::{
-    BULK_BYTES, BULK_ITEMS, Batch, Engine, Family, Item, Measure, Operation, Ranges, RunWriter,
+    BULK_BYTES, BULK_ITEMS, Batch, Engine, Family, Item, Operation, PageLimits, Ranges, RunWriter,
 };
-use crate::partition::apply::Header;
-use crate::partition::records;
-use crate::partition::watch::apply::changes;
+use crate::partition::records::{self, Header};
+use crate::partition::watch::format::changes;
 use crate::raft::blocking_in_place;
-use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, Token, planted};
+use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, Token, injected};
 
 /// Files are not worth their syncs for less data than this.
 const SMALL_BYTES: usize = 1024 * 1024;
@@ -27,7 +26,7 @@ const SMALL_BYTES: usize = 1024 * 1024;
 /// The bytes that are read at once, for several steps. Every read first loads a block of each level, which may hold a large value.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// The open files are ingested when they hold this much together, or when the changed keys weigh this much.
+/// Open files are ingested when their total size, or the size of the deferred changed keys, reaches its limit.
 const FILES_BYTES: usize = 128 * 1024 * 1024;
 const DEFERRED_BYTES: usize = CHANGED_BYTES / 4;
 
@@ -37,11 +36,11 @@ pub struct Copier {
     layout: Layout,
     parent: PartitionId,
     tracking: Tracking,
-    /// What has not been read. The last range is next.
+    /// The unread ranges. The last one is next.
     rest: Ranges,
-    /// What has been read and not yet copied. Changed keys wait for it, because it may have their old values.
+    /// Items read but not yet copied. Changed keys wait for them, because they may include old values.
     page: Option<(Family, VecDeque<Item>)>,
-    /// The bytes that were written to `rest` during the copy, less those that steps have made up for.
+    /// Bytes written to `rest` during the copy and not yet offset by larger steps.
     growth: usize,
     /// Keys that have changed since they were read, and their weight.
     changed: BTreeSet<(Family, Vec<u8>)>,
@@ -60,7 +59,7 @@ pub struct Copied {
     data: Option<(Batch, bool)>,
     /// The bytes that were copied for the first time.
     pub bytes: usize,
-    /// Those of them that count against the rate limit. The others make up for new writes, which could outpace the copy.
+    /// The part of `bytes` that is rate-limited. The rest offsets new writes, which could outpace the copy.
     pub paced_bytes: usize,
     /// Whether the children lack only what has changed since the step began.
     pub caught_up: bool,
@@ -94,7 +93,7 @@ impl Copier {
         }
     }
 
-    /// Copies keys that have changed, and then `limit` bytes more than were added to what is left to copy. Blocks.
+    /// Copies changed keys, then `limit` bytes plus the growth of the unread ranges. Blocks.
     ///
     /// # Errors
     /// `Unavailable` if the copy must start over; `Corruption`, `Internal`.
@@ -151,8 +150,8 @@ impl Copier {
 
     fn read_page(&mut self) -> Result<()> {
         let Some((family, mut range)) = self.rest.pop() else { return Ok(()) };
-        let measure = Measure::of(BULK_ITEMS, PAGE_BYTES);
-        let page = self.engine.view()?.page(family, range.clone(), false, measure)?;
+        let page_limits = PageLimits::of(BULK_ITEMS, PAGE_BYTES);
+        let page = self.engine.view()?.page(family, range.clone(), false, page_limits)?;
         if let Some(last) = page.items.last().filter(|_| page.more) {
             range.start = [last.key.as_ref(), &[0]].concat();
             self.rest.push((family, range));
@@ -197,7 +196,7 @@ impl Copier {
         Ok(())
     }
 
-    /// Gives each child its share of a record, or without a value deletes that.
+    /// Copies a record to the children that own it, or deletes it there if `value` is `None`.
     fn copy(
         &self,
         family: Family,
@@ -206,12 +205,12 @@ impl Copier {
         batch: &mut Batch,
     ) -> Result<()> {
         let subject = keys::subject(family, key)
-            .ok_or_else(|| Error::new(Kind::Corruption, "a stored record is of no known kind"))?;
+            .ok_or_else(|| Error::new(Kind::Corruption, "a stored record has an unknown kind"))?;
         let children = self.layout.children(self.parent);
         let (lower, upper) = children.split_at(1);
         let receivers: &[PartitionId] = match (subject, value) {
             (Subject::Group, _) => &[],
-            (Subject::Session, _) if planted(Bug::UninheritedSessions) => &[],
+            (Subject::Session, _) if injected(Bug::UninheritedSessions) => &[],
             (Subject::Key(key), _) | (Subject::KeyInValue, Some(key)) => {
                 if self.layout.holds(children[0], key) { lower } else { upper }
             }

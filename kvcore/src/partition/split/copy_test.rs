@@ -6,59 +6,48 @@ use bytes::Bytes;
 use super::*;
 use crate::engine::MemoryEngine;
 use crate::partition::apply::Partition;
-use crate::partition::audit;
-use crate::partition::elapsed::{Reading, Stamp};
 use crate::partition::entry::Entry;
-use crate::raft::{Apply, Reply};
+use crate::partition::{audit, fixtures};
+use crate::raft::Apply;
 use crate::types::coordination::{Coordination, LeaseStep, RestoreStep};
 use crate::types::expiry::LeaseId;
 use crate::types::transaction::{AttemptId, Part, Step};
 use crate::types::watch::Filter;
-use crate::types::{Change, Command, Mutation, Outcome, ReplicaId, SessionId, Token, level};
-use crate::wal::Position;
+use crate::types::{Change, Mutation, Outcome, ReplicaId, Token, level};
 
 const CHILDREN: [PartitionId; 2] = [PartitionId(1), PartitionId(2)];
 /// How long a write waits for a disk engine that is behind.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One partition of a cluster with one root.
-struct Bench {
+struct Fixture {
     id: PartitionId,
     engine: Arc<dyn Engine>,
     partition: Partition,
     index: u64,
 }
 
-impl Bench {
-    fn new() -> Bench {
-        Bench::open(Arc::new(MemoryEngine::new(1 << 30)), PartitionId(0), 0)
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::open(Arc::new(MemoryEngine::new(1 << 30)), PartitionId(0), 0)
     }
 
-    fn open(engine: Arc<dyn Engine>, id: PartitionId, index: u64) -> Bench {
+    fn open(engine: Arc<dyn Engine>, id: PartitionId, index: u64) -> Fixture {
         let mut partition = Partition::offline(id, engine.clone());
         partition.load().unwrap();
-        Bench { id, engine, partition, index }
+        Fixture { id, engine, partition, index }
     }
 
     fn run_as(&mut self, sequence: u64, mutation: Mutation) -> Outcome {
         self.index += 1;
-        let command = Command {
-            owner: Default::default(),
-            session: SessionId(1),
-            sequence,
-            lowest_unanswered: 1,
-            not_after_ms: 1000,
-            mutation,
-        };
-        let reading = Reading { clock: [1; 8], run: [1; 8], micros: self.index };
-        let stamp = Some(Stamp { term: 1, reading, since: None });
-        let entry = Entry { stamp, level: level::SCALING, time_ms: 0, commands: vec![command] };
-        let (at, mut batch) = (Position { term: 1, index: self.index }, Batch::new());
-        let reply = self.partition.apply(at, &entry.encode().unwrap(), &mut batch).unwrap();
+        let commands = vec![fixtures::command(sequence, mutation)];
+        let stamp = Some(fixtures::stamp(1, self.index));
+        let entry = Entry { stamp, level: level::SCALING, time_ms: 0, commands };
+        let mut batch = Batch::new();
+        let mut outcomes = fixtures::apply(&mut self.partition, self.index, &entry, &mut batch);
         self.engine.write_waiting(&batch, WRITE_TIMEOUT).unwrap();
         self.partition.wrote(&batch);
         self.partition.written();
-        let Reply::Outcomes(mut outcomes) = reply else { panic!("{reply:?}") };
         outcomes.remove(0)
     }
 
@@ -81,20 +70,20 @@ impl Bench {
         copied.complete
     }
 
-    fn split(mut self, mut copier: Copier) -> [Bench; 2] {
+    fn split(mut self, mut copier: Copier) -> [Fixture; 2] {
         assert_eq!(self.coordinate(Coordination::Seal(ReplicaId(9))), Outcome::Found(true));
         while !self.step(&mut copier, 32 * 1024) {}
         Layout::new(1)
             .children(self.id)
-            .map(|child| Bench::open(self.engine.clone(), child, self.index))
+            .map(|child| Fixture::open(self.engine.clone(), child, self.index))
     }
 
-    fn split_now(self) -> [Bench; 2] {
+    fn split_now(self) -> [Fixture; 2] {
         let copier = self.copier();
         self.split(copier)
     }
 
-    /// What is stored of a partition, without the group in the keys.
+    /// A partition's stored records, without the group prefix.
     fn stored(&self, id: PartitionId) -> BTreeMap<(Family, Bytes), Bytes> {
         let (view, mut all) = (self.engine.view().unwrap(), BTreeMap::new());
         for (family, range) in keys::stored(GroupId::Partition(id)) {
@@ -142,26 +131,26 @@ fn revision(outcome: Outcome) -> u64 {
 
 #[test]
 fn a_copy_during_writes_equals_a_copy_after_the_seal() {
-    compare_with_a_copy_after_the_seal(Bench::new(), false);
+    compare_with_a_copy_after_the_seal(Fixture::new(), false);
 }
 
 #[test]
 #[cfg(feature = "rocksdb")]
-fn so_does_a_copy_through_files() {
+fn copy_through_files_equals_a_copy_after_the_seal() {
     use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
     let dir = tempfile::tempdir().unwrap();
     let disk = DiskEngine::open(&dir.path().join("state"), RocksOptions::default()).unwrap();
     let engine = Arc::new(BufferedEngine::new(disk, 4 << 20).unwrap());
-    compare_with_a_copy_after_the_seal(Bench::open(engine, PartitionId(0), 0), true);
+    compare_with_a_copy_after_the_seal(Fixture::open(engine, PartitionId(0), 0), true);
     assert_eq!(std::fs::read_dir(dir.path().join("state/import")).unwrap().count(), 0);
 }
 
-fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
-    let mut late = Bench::new();
-    for bench in [&mut early, &mut late] {
+fn compare_with_a_copy_after_the_seal(mut early: Fixture, through_files: bool) {
+    let mut late = Fixture::new();
+    for fixture in [&mut early, &mut late] {
         let filter = Filter { exact: false, key: Bytes::from("key 1") };
-        bench.coordinate(Coordination::Subscribe { filter, journal_bytes: 1 << 20 });
-        (0..600).for_each(|seed| bench.change(seed));
+        fixture.coordinate(Coordination::Subscribe { filter, journal_bytes: 1 << 20 });
+        (0..600).for_each(|seed| fixture.change(seed));
     }
     let mut copier = early.copier();
     early.step(&mut copier, 100_000);
@@ -203,21 +192,22 @@ fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
 
 #[test]
 fn steps_share_a_read_and_keys_that_change_after_it_get_their_new_values() {
-    let mut bench = Bench::new();
-    (0..100).for_each(|number| _ = bench.run(put_bytes(key(number), 5000)));
-    let mut copier = bench.copier();
-    bench.step(&mut copier, 10_000);
+    let mut fixture = Fixture::new();
+    (0..100).for_each(|number| _ = fixture.run(put_bytes(key(number), 5000)));
+    let mut copier = fixture.copier();
+    fixture.step(&mut copier, 10_000);
     let rest = copier.rest.clone();
     for number in (0..100).rev() {
-        bench.run(match number % 2 {
+        fixture.run(match number % 2 {
             0 => put_bytes(key(number), 10),
             _ => Mutation::Delete { key: key(number), if_revision: None },
         });
-        bench.step(&mut copier, 1);
+        fixture.step(&mut copier, 1);
         assert!(number < 10 || copier.rest == rest, "the partition was read again");
     }
-    let [bench, _] = bench.split(copier);
-    let data = |id| bench.stored(id).into_iter().filter(|((family, _), _)| *family == Family::Data);
+    let [fixture, _] = fixture.split(copier);
+    let data =
+        |id| fixture.stored(id).into_iter().filter(|((family, _), _)| *family == Family::Data);
     let copied = BTreeMap::from_iter(CHILDREN.into_iter().flat_map(data));
     assert_eq!(copied.len(), 50);
     assert_eq!(copied, BTreeMap::from_iter(data(PartitionId(0))));
@@ -225,16 +215,17 @@ fn steps_share_a_read_and_keys_that_change_after_it_get_their_new_values() {
 
 #[test]
 fn ascending_inserts_cannot_outpace_the_copy() {
-    let (mut bench, mut keys) = (Bench::new(), (0..).map(|n| Bytes::from(format!("log {n:06}"))));
-    bench.run(put(Bytes::from("later")));
-    bench.run(put(Bytes::from("user")));
-    keys.by_ref().take(200).for_each(|key| _ = bench.run(put_bytes(key, 10_000)));
-    let mut copier = bench.copier();
+    let (mut fixture, mut keys) =
+        (Fixture::new(), (0..).map(|n| Bytes::from(format!("log {n:06}"))));
+    fixture.run(put(Bytes::from("later")));
+    fixture.run(put(Bytes::from("user")));
+    keys.by_ref().take(200).for_each(|key| _ = fixture.run(put_bytes(key, 10_000)));
+    let mut copier = fixture.copier();
     let caught_up = (0..400).any(|_| {
-        keys.by_ref().take(5).for_each(|key| _ = bench.run(put_bytes(key, 10_000)));
+        keys.by_ref().take(5).for_each(|key| _ = fixture.run(put_bytes(key, 10_000)));
         let mut copied = copier.step(32 * 1024).unwrap();
         copier.load(&mut copied).unwrap();
-        bench.engine.write_waiting(&copied.batch, WRITE_TIMEOUT).unwrap();
+        fixture.engine.write_waiting(&copied.batch, WRITE_TIMEOUT).unwrap();
         assert!(copied.paced_bytes <= 32 * 1024);
         copied.caught_up
     });
@@ -242,11 +233,11 @@ fn ascending_inserts_cannot_outpace_the_copy() {
 }
 
 #[test]
-fn a_sealed_partition_never_changes_and_its_children_answer_its_retries() {
-    let mut parent = Bench::new();
+fn sealed_partition_is_immutable_and_children_deduplicate_its_retries() {
+    let mut parent = Fixture::new();
     let first = parent.run_as(77, put(key(1)));
     let [mut lower, mut upper] = parent.split_now();
-    let mut parent = Bench::open(lower.engine.clone(), PartitionId(0), 100);
+    let mut parent = Fixture::open(lower.engine.clone(), PartitionId(0), 100);
     let sealed = parent.stored(PartitionId(0));
     assert_eq!(parent.run(put(key(2))), Outcome::Sealed);
     assert_eq!(parent.coordinate(Coordination::CancelSplit(ReplicaId(9))), Outcome::Sealed);
@@ -259,24 +250,24 @@ fn a_sealed_partition_never_changes_and_its_children_answer_its_retries() {
 
 #[test]
 fn locks_and_a_cancellation_prevent_the_seal() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let attempt = AttemptId { home: PartitionId(5), index: 1, nonce: 1 };
     let part = Part::new([], vec![Change::Delete { key: key(1) }]);
-    bench.run(Mutation::Prepare { attempt, part });
-    assert_eq!(bench.coordinate(Coordination::Seal(ReplicaId(7))), Outcome::Contended);
-    bench.run(Mutation::Complete { steps: vec![Step::Resolve { attempt, commit: true }] });
-    assert_eq!(bench.coordinate(Coordination::CancelSplit(ReplicaId(8))), Outcome::Found(false));
-    let mut bench = Bench::open(bench.engine, bench.id, bench.index);
+    fixture.run(Mutation::Prepare { attempt, part });
+    assert_eq!(fixture.coordinate(Coordination::Seal(ReplicaId(7))), Outcome::Contended);
+    fixture.run(Mutation::Complete { steps: vec![Step::Resolve { attempt, commit: true }] });
+    assert_eq!(fixture.coordinate(Coordination::CancelSplit(ReplicaId(8))), Outcome::Found(false));
+    let mut fixture = Fixture::open(fixture.engine, fixture.id, fixture.index);
     for cancelled in [7, 8] {
-        let refused = bench.coordinate(Coordination::Seal(ReplicaId(cancelled))).into_result();
+        let refused = fixture.coordinate(Coordination::Seal(ReplicaId(cancelled))).into_result();
         assert_eq!(refused.unwrap_err().kind(), Kind::Conflict);
     }
-    bench.split_now();
+    fixture.split_now();
 }
 
 #[test]
 fn revisions_grow_through_splits_and_stay_unique_within_a_root() {
-    let (mut leaves, mut seen) = (vec![(Bench::new(), 0)], BTreeSet::new());
+    let (mut leaves, mut seen) = (vec![(Fixture::new(), 0)], BTreeSet::new());
     for round in 0..8 {
         for (leaf, highest) in &mut leaves {
             for _ in 0..=round % 3 {
@@ -290,16 +281,16 @@ fn revisions_grow_through_splits_and_stay_unique_within_a_root() {
 }
 
 #[test]
-fn children_take_a_backup_only_if_their_parent_was_never_written_to() {
+fn children_accept_a_restore_only_if_the_parent_was_never_written() {
     let begin = || Coordination::Restore(1, RestoreStep::Begin(1001));
     let mut revisions = BTreeSet::new();
-    for mut leaf in Bench::new().split_now().into_iter().flat_map(Bench::split_now) {
+    for mut leaf in Fixture::new().split_now().into_iter().flat_map(Fixture::split_now) {
         assert_eq!(leaf.coordinate(begin()), Outcome::Found(true));
         leaf.coordinate(Coordination::Restore(1, RestoreStep::Finish));
         revisions.insert(revision(leaf.run(put(key(1)))));
     }
     assert!(revisions.len() == 4 && revisions.first() > Some(&1001));
-    let mut written = Bench::new();
+    let mut written = Fixture::new();
     written.run(put(key(1)));
     for mut leaf in written.split_now() {
         assert!(leaf.coordinate(begin()).into_result().is_err());
@@ -308,8 +299,8 @@ fn children_take_a_backup_only_if_their_parent_was_never_written_to() {
 
 #[test]
 fn a_snapshot_ends_the_copy() {
-    let mut bench = Bench::new();
-    let mut copier = bench.copier();
-    bench.partition.load().unwrap();
+    let mut fixture = Fixture::new();
+    let mut copier = fixture.copier();
+    fixture.partition.load().unwrap();
     assert_eq!(copier.step(usize::MAX).err().map(|error| error.kind()), Some(Kind::Unavailable));
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::copy::Copier;
 use crate::partition::replica::Replica;
 use crate::types::coordination::Coordination;
-use crate::types::{Bug, Error, Layout, Outcome, ReplicaId, Result, planted};
+use crate::types::{Bug, Error, Layout, Outcome, ReplicaId, Result, injected};
 
 /// The longest that transactions are held back for one attempt to seal.
 const DRAIN: Duration = Duration::from_millis(200);
@@ -28,9 +28,9 @@ impl Replica {
         self.tracker.sealed().await;
     }
 
-    /// To be called after a read: the children of a sealed partition may have newer data.
+    /// Call after a read: the children of a sealed partition may have newer data.
     pub(in crate::partition) fn check_unsealed(&self) -> Result<()> {
-        match self.is_sealed() && !planted(Bug::ServingParent) {
+        match self.is_sealed() && !injected(Bug::ServingParent) {
             true => Err(Error::sealed().with("partition", self.partition())),
             false => Ok(()),
         }
@@ -39,18 +39,19 @@ impl Replica {
     /// Seals the partition for a split, once no transaction holds locks in it.
     ///
     /// # Errors
-    /// `Unavailable` if one still does; `Conflict` if the split was cancelled, or must be because of too many sessions; as [`write`](Replica::write).
+    /// `Unavailable` if locks remain; `Conflict` if the split was cancelled or there are too many sessions;
+    /// as [`write`](Replica::write).
     pub async fn seal(&self, split: ReplicaId) -> Result<()> {
         let _draining = self.tracker.drain();
         let unlocked = || (self.locks.prepared() == 0).then_some(());
         self.locks.wait(Instant::now() + DRAIN, unlocked).await.ok_or_else(Error::locked)?;
         self.submit(Coordination::Seal(split)).await?.into_result()?;
-        // The other nodes cannot start the children before they know.
-        self.group().tell_all();
+        // Other nodes need the commit index to start the children.
+        self.group().announce_all();
         Ok(())
     }
 
-    /// Cancels a split for good.
+    /// Cancels a split permanently.
     ///
     /// # Errors
     /// `Unavailable` if the partition is sealed; as [`write`](Replica::write).

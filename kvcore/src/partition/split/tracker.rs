@@ -1,7 +1,7 @@
-//! What apply shares with readers and with the copy of a split: whether the partition is sealed, and which keys change.
+//! State that apply shares with readers and the split copy: whether the partition is sealed, and which keys changed.
 //!
-//! A key is noted after its batch is written. So a copy that starts tracking, then reads, and later reads each noted key
-//! again, misses no change.
+//! A key is recorded after its batch is written. So a copy that starts tracking, then reads, and later rereads each
+//! recorded key, misses no change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 use crate::engine::{Batch, Family, Operation};
 use crate::types::{Error, Kind, Result};
 
-/// The memory for noted keys. A copy that falls further behind starts over.
+/// The memory limit for changed keys. A copy that falls further behind starts over.
 pub(super) const CHANGED_BYTES: usize = 16 * 1024 * 1024;
-/// What a noted key takes besides its bytes.
+/// The memory overhead per changed key.
 pub(super) const KEY_OVERHEAD: usize = 64;
 
 /// Changed keys, each with the length of its new value.
@@ -39,7 +39,7 @@ struct State {
     seal_written: bool,
     /// The number of the last copy.
     copy: u64,
-    /// The keys that it has not taken, and their weight; `None` if it has ended.
+    /// The keys that copy has yet to take, and their size; `None` if it has ended.
     changed: Option<(Keys, usize)>,
 }
 
@@ -68,7 +68,7 @@ impl Tracker {
         Draining(self)
     }
 
-    /// Notes that the whole state has been replaced, which ends a copy.
+    /// Records that the whole state has been replaced, which ends a copy.
     pub(in crate::partition) fn loaded(&self, sealed: bool) {
         self.0.sealed.store(sealed, Ordering::SeqCst);
         let mut state = self.0.state.lock();
@@ -76,7 +76,7 @@ impl Tracker {
         self.0.seal_written.notify_waiters();
     }
 
-    /// Notes the keys of a batch that has been written.
+    /// Records the keys of a batch that has been written.
     pub(in crate::partition) fn wrote(&self, batch: &Batch) {
         let mut state = self.0.state.lock();
         if let Some((keys, bytes)) = &mut state.changed {
@@ -110,7 +110,7 @@ impl Tracker {
         }
     }
 
-    /// Starts noting keys, in place of any earlier copy.
+    /// Starts tracking, and ends any earlier copy.
     pub(super) fn track(&self) -> Tracking {
         let mut state = self.0.state.lock();
         state.copy += 1;

@@ -1,7 +1,8 @@
 //! Applies the commands of transactions. Deterministic, like the rest of apply.
 //!
-//! Invariants: an attempt prepares at most once in a partition. It commits only through one command at its home, which
-//! also stores a commit record for each participant with writes. An attempt that was reported as aborted never commits.
+//! Invariants: an attempt prepares at most once in a partition. It commits only through one command at its *home*, the
+//! coordinating partition, which also stores a commit record for each participant with writes. An attempt that was
+//! reported as aborted never commits.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::checks::{self, Checked, Named};
+use super::checks::{self, CheckedKeys, CheckedState};
 use super::locks::{Locks, Table};
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::apply::Partition;
@@ -17,20 +18,20 @@ use crate::raft::blocking_in_place;
 use crate::types::command::Written;
 use crate::types::transaction::{Access, AttemptId, Check, Part, Step, Votes};
 use crate::types::{
-    Bug, Change, Error, GroupId, Kind, Outcome, PartitionId, Result, Revision, limits, planted,
+    Bug, Change, Error, GroupId, Kind, Outcome, PartitionId, Result, Revision, injected, limits,
 };
 
 /// Records that are read at once.
 const PAGE: usize = 1024;
 
-/// What a partition stores about transactions. Engine keys only make the records unique.
+/// A stored transaction record. Engine keys only make the records unique.
 #[derive(Serialize, Deserialize)]
 pub(in crate::partition) enum Record<B = Bytes> {
     /// Attempts with a lower index cannot commit here.
     Floor(u64),
     /// Locks and staged writes. The writes have the partition's next revisions.
     Prepared { attempt: AttemptId, first_revision: Revision, part: Part<B> },
-    /// The attempt has committed, and this participant may not know yet.
+    /// The attempt has committed, and this participant may not have resolved it yet.
     Committed(AttemptId, PartitionId),
 }
 
@@ -47,7 +48,7 @@ impl<'a> Record<&'a [u8]> {
     }
 }
 
-/// Replaces the lock table by what is stored.
+/// Reloads the lock table from the engine.
 pub(in crate::partition) fn load(locks: &Locks, view: &dyn View, group: GroupId) -> Result<()> {
     let (mut loaded, mut range) = (Table::default(), keys::transaction_range(group));
     loop {
@@ -72,7 +73,7 @@ pub(in crate::partition) fn load(locks: &Locks, view: &dyn View, group: GroupId)
     Ok(())
 }
 
-/// Notes the index of the entry that is being applied.
+/// Records the index of the entry that is being applied.
 pub(in crate::partition) fn begin_entry(locks: &Locks, index: u64) {
     locks.table().applied = index;
 }
@@ -85,9 +86,10 @@ pub(in crate::partition) fn revisions(
     (0..).map(move |nth| first + nth * step)
 }
 
-/// What a prepared part locks.
+/// The accesses that a prepared part locks.
 fn locked<'a>(part: &'a Part<&[u8]>) -> impl Iterator<Item = Access<'a>> {
-    part.accesses().filter(|access| matches!(access, Access::Write(_)) || !planted(Bug::NoReadLock))
+    part.accesses()
+        .filter(|access| matches!(access, Access::Write(_)) || !injected(Bug::NoReadLock))
 }
 
 impl Partition {
@@ -118,7 +120,7 @@ impl Partition {
         let Some(Votes::Prepared { attempt, writers, results }) = votes else {
             return Ok(Outcome::Committed { nonce: 0, results: own });
         };
-        for participant in writers.iter().filter(|_| !planted(Bug::LostDecision)) {
+        for participant in writers.iter().filter(|_| !injected(Bug::LostDecision)) {
             let key = keys::committed(self.group, *attempt, *participant);
             batch.put(Family::Meta, key, Record::Committed(*attempt, *participant).encode()?);
             let table = &mut *self.locks.table();
@@ -136,7 +138,8 @@ impl Partition {
         part: &Part<&[u8]>,
         batch: &mut Batch,
     ) -> Result<Outcome> {
-        if self.locks.is_full() || self.locks.table().knows(attempt) || !self.expiry.allows(part) {
+        if self.locks.is_full() || self.locks.table().contains(attempt) || !self.expiry.allows(part)
+        {
             return Ok(Outcome::Contended);
         }
         if let Some(failed) = self.failed_check(&part.checks, batch)? {
@@ -244,14 +247,14 @@ impl Partition {
     }
 }
 
-/// The state including the batch under construction.
-impl Checked for (&mut Partition, &Batch) {
+/// The state including the pending batch.
+impl CheckedState for (&mut Partition, &Batch) {
     fn revision(&mut self, key: &[u8]) -> Result<Revision> {
         Ok(self.0.stored(key, self.1)?.revision)
     }
 
-    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &Named) -> Result<bool> {
-        let unwritten = self.0.unwritten.of(self.1);
+    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &CheckedKeys) -> Result<bool> {
+        let unwritten = self.0.unwritten.changed_by(self.1);
         let added = |key: &Vec<u8>| range.contains(key) && !named.contains(key);
         if unwritten.iter().any(|(key, stored)| stored.revision != 0 && added(key)) {
             return Ok(true);

@@ -2,16 +2,13 @@ use std::sync::Arc;
 
 use super::*;
 use crate::engine::{Engine, MemoryEngine};
-use crate::partition::ReadPools;
-use crate::partition::apply::parse_stored;
 use crate::partition::entry::Entry;
-use crate::raft::{Apply, Reply};
+use crate::partition::fixtures::{self, HERE, delete, put};
+use crate::raft::Apply;
+use crate::types::Mutation;
 use crate::types::level::TRANSACTIONS;
 use crate::types::transaction::Check;
-use crate::types::{Command, Mutation, SessionId};
-use crate::wal::Position;
 
-const HERE: PartitionId = PartitionId(1);
 const OTHER: PartitionId = PartitionId(2);
 
 struct Fixture {
@@ -24,41 +21,23 @@ struct Fixture {
 impl Fixture {
     fn new() -> Fixture {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new(1 << 30));
-        Fixture { partition: Fixture::open(&engine), engine, index: 0, sequence: 0 }
-    }
-
-    fn open(engine: &Arc<dyn Engine>) -> Partition {
-        let mut partition = Partition::new(HERE, engine.clone(), 10, ReadPools::default().apply);
-        partition.load().unwrap();
-        partition
+        Fixture { partition: fixtures::open(&engine), engine, index: 0, sequence: 0 }
     }
 
     fn restart(&mut self) {
-        self.partition = Fixture::open(&self.engine);
+        self.partition = fixtures::open(&self.engine);
     }
 
     /// Applies one entry without writing its batch.
     fn stage(&mut self, mutations: Vec<Mutation>, batch: &mut Batch) -> Vec<Outcome> {
         let commands = mutations.into_iter().map(|mutation| {
             self.sequence += 1;
-            let (session, sequence) = (SessionId(1), self.sequence);
-            Command {
-                owner: Default::default(),
-                session,
-                sequence,
-                lowest_unanswered: 1,
-                not_after_ms: 1000,
-                mutation,
-            }
+            fixtures::command(self.sequence, mutation)
         });
         let entry =
             Entry { stamp: None, level: TRANSACTIONS, time_ms: 1, commands: commands.collect() };
         self.index += 1;
-        let at = Position { term: 1, index: self.index };
-        match self.partition.apply(at, &entry.encode().unwrap(), batch).unwrap() {
-            Reply::Outcomes(outcomes) => outcomes,
-            other => panic!("{other:?}"),
-        }
+        fixtures::apply(&mut self.partition, self.index, &entry, batch)
     }
 
     fn write(&mut self, batch: &Batch) {
@@ -85,8 +64,7 @@ impl Fixture {
     }
 
     fn get(&self, key: &str) -> Option<(Bytes, Revision)> {
-        let key = keys::data(GroupId::Partition(HERE), key.as_bytes());
-        self.engine.get(Family::Data, &key).unwrap().map(|bytes| parse_stored(bytes).unwrap())
+        fixtures::get(&self.engine, key)
     }
 
     fn inquire(&mut self, attempt: AttemptId) -> bool {
@@ -108,14 +86,6 @@ fn attempt(index: u64, nonce: u64) -> AttemptId {
 
 fn set(key: &'static str) -> Change {
     Change::Put { key: key.into(), value: "staged".into() }
-}
-
-fn put(key: &'static str, value: &str) -> Mutation {
-    Mutation::Put { key: key.into(), value: value.to_owned().into(), if_revision: None }
-}
-
-fn delete(key: &'static str) -> Mutation {
-    Mutation::Delete { key: key.into(), if_revision: None }
 }
 
 fn prepare(nonce: u64, checks: Vec<Check>, writes: Vec<Change>) -> Mutation {
@@ -174,7 +144,7 @@ fn locks_hold_across_a_restart_until_resolved() {
 }
 
 #[test]
-fn a_refusal_for_a_lock_is_not_the_answer_to_a_retry() {
+fn lock_rejection_is_not_cached() {
     let mut fixture = Fixture::new();
     fixture.run(prepare(1, vec![], vec![set("k")]));
     assert_eq!(fixture.run(put("k", "")), Outcome::Contended);
@@ -211,7 +181,7 @@ fn an_attempt_that_was_reported_as_aborted_never_commits() {
 }
 
 #[test]
-fn a_decision_lasts_until_it_is_forgotten_and_other_attempts_do_not_share_it() {
+fn decision_is_per_attempt_and_lasts_until_purged() {
     let mut fixture = Fixture::new();
     let results = vec![Written::Put { revision: 70 }, Written::Put { revision: 1 }];
     let committed = Outcome::Committed { nonce: 1, results };
@@ -245,7 +215,7 @@ fn a_range_check_sees_stored_keys_and_the_unwritten_batch() {
         fixture.run(check([overlapping, vec![Check::revision("o", 1)]].concat())),
         failed(3)
     );
-    // More deleted keys than one page holds hide the last one.
+    // The remaining key comes after more than a page of deleted keys.
     let keys = || (0..100).map(|n| Bytes::from(format!("p0{n}")));
     let puts = keys().map(|key| Change::Put { key, value: Bytes::new() });
     fixture.run(Mutation::Batch { changes: puts.collect() });

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::engine::{Family, Measure, View, keys};
-use crate::partition::apply::REVISION;
+use crate::engine::{Family, PageLimits, View, keys};
+use crate::partition::records::REVISION;
 use crate::types::transaction::Check;
 use crate::types::{GroupId, Outcome, Result, Revision, limits};
 
@@ -12,20 +12,20 @@ use crate::types::{GroupId, Outcome, Result, Revision, limits};
 const PAGE: usize = 1024;
 
 /// The engine keys of the revision checks.
-pub(super) type Named = BTreeSet<Vec<u8>>;
+pub(super) type CheckedKeys = BTreeSet<Vec<u8>>;
 
 /// The state that is checked.
-pub(super) trait Checked {
+pub(super) trait CheckedState {
     /// The revision of a user's key; 0 if it is absent.
     fn revision(&mut self, key: &[u8]) -> Result<Revision>;
 
     /// Whether a nonempty range of engine keys holds one that is not named.
-    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &Named) -> Result<bool>;
+    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &CheckedKeys) -> Result<bool>;
 }
 
 /// The outcome if a check does not hold.
 pub(super) fn first_failed<B: AsRef<[u8]>>(
-    state: &mut dyn Checked,
+    state: &mut dyn CheckedState,
     group: GroupId,
     checks: &[(u32, Check<B>)],
 ) -> Result<Option<Outcome>> {
@@ -47,7 +47,7 @@ pub(super) fn first_failed<B: AsRef<[u8]>>(
     if ranges.is_empty() {
         return Ok(failed);
     }
-    let named = Named::from_iter(checks.iter().filter_map(|(_, check)| match check {
+    let named = CheckedKeys::from_iter(checks.iter().filter_map(|(_, check)| match check {
         Check::Revision { key, .. } => Some(keys::data(group, key.as_ref())),
         Check::Range { .. } => None,
     }));
@@ -71,13 +71,14 @@ pub(super) fn first_failed<B: AsRef<[u8]>>(
 pub(super) fn has_other_key(
     view: &dyn View,
     mut range: Range<Vec<u8>>,
-    named: &Named,
+    named: &CheckedKeys,
     ignored: &dyn Fn(&[u8]) -> bool,
 ) -> Result<bool> {
     let items = (named.len() + 16).min(PAGE);
-    let measure = Measure { items, bytes: limits::PAGE_BYTES, whole: REVISION, head: REVISION };
+    let page_limits =
+        PageLimits { items, bytes: limits::PAGE_BYTES, whole: REVISION, head: REVISION };
     loop {
-        let page = view.page(Family::Data, range.clone(), false, measure)?;
+        let page = view.page(Family::Data, range.clone(), false, page_limits)?;
         if page.items.iter().any(|item| !named.contains(item.key.as_ref()) && !ignored(&item.key)) {
             return Ok(true);
         }

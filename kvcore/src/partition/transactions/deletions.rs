@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The size of the list, and what an entry counts besides its key.
+/// The list's size limit, and the overhead per key.
 const BYTES: usize = 32 * 1024;
 const OVERHEAD: usize = 48;
 
@@ -20,8 +20,9 @@ pub(in crate::partition) struct Deletions(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     list: Mutex<List>,
-    /// The count without the batch under construction.
+    /// The count without the pending batch.
     written: AtomicU64,
+    /// The size limit is multiplied by `2^limit_doublings`.
     limit_doublings: u32,
 }
 
@@ -81,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_answers_completely_or_not_at_all() {
+    fn since_returns_all_deletions_or_none() {
         let deletions = Deletions::default();
         deletions.skip(u64::MAX);
         deletions.push(b"a");

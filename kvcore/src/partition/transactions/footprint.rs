@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::types::transaction::{Access, within};
 
-/// What an operation reads and writes in one partition. It owns copies of the keys.
+/// An operation's read and write set in one partition. It owns copies of the keys.
 #[derive(Default, Debug)]
 pub struct Footprint {
     /// Each key, and whether it is written.

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::footprint::{Footprint, range};
 use crate::rpc::waits::Wait;
-use crate::types::transaction::{Access, AttemptId, behind};
-use crate::types::{Bug, PartitionId, limits, planted};
+use crate::types::transaction::{Access, AttemptId, prefix_end};
+use crate::types::{Bug, Consistency, PartitionId, injected, limits};
 
 /// How often a waiter checks its condition without being woken.
 const POLL: Duration = Duration::from_millis(25);
@@ -55,7 +55,7 @@ pub(super) struct Table {
     /// The holders of each key, and whether they write it.
     keys: BTreeMap<Bytes, Vec<(AttemptId, bool)>>,
     with_ranges: BTreeSet<AttemptId>,
-    /// Released by the batch under construction.
+    /// Released by the pending batch.
     released: Vec<AttemptId>,
     /// The total weight of the prepared transactions, without the released ones.
     weight: usize,
@@ -69,7 +69,7 @@ pub(super) struct Table {
     swept: u64,
 }
 
-/// What has lasted since the previous sweep.
+/// Transactions that have been unfinished since the previous sweep.
 #[derive(Default)]
 pub struct Overdue {
     /// Attempts that hold locks here.
@@ -105,8 +105,8 @@ impl Table {
         self.prepared.insert(attempt, prepared);
     }
 
-    /// Whether the attempt is prepared here, or was until the batch under construction.
-    pub(super) fn knows(&self, attempt: AttemptId) -> bool {
+    /// Whether the attempt is prepared here, or was until the pending batch.
+    pub(super) fn contains(&self, attempt: AttemptId) -> bool {
         self.prepared.contains_key(&attempt)
     }
 
@@ -167,7 +167,7 @@ impl Locks {
         change(&mut table);
         self.0.prepared.store(table.prepared.len(), Ordering::SeqCst);
         if !table.prepared.is_empty() {
-            self.note_used();
+            self.mark_used();
         }
     }
 
@@ -189,14 +189,14 @@ impl Locks {
         self.0.prepared.load(Ordering::SeqCst)
     }
 
-    /// Whether a transaction holds locks, counting the releases of the batch under construction.
+    /// Whether a transaction holds locks, counting the releases of the pending batch.
     pub(in crate::partition) fn any_held(&self) -> bool {
         self.table().weight > 0
     }
 
     /// Whether a transaction has locked a single key with this prefix, for reading or writing.
     pub(in crate::partition) fn holds_key_with(&self, prefix: &[u8]) -> bool {
-        let (table, end) = (self.table(), behind(prefix));
+        let (table, end) = (self.table(), prefix_end(prefix));
         let holds = |holder| table.prepared.get(holder).is_some_and(|it| !it.released);
         range(&table.keys, prefix, end.as_deref()).flatten().any(|(holder, _)| holds(holder))
     }
@@ -206,7 +206,7 @@ impl Locks {
         self.table().weight >= limits::PREPARED_BYTES
     }
 
-    pub(in crate::partition) fn note_used(&self) {
+    pub(in crate::partition) fn mark_used(&self) {
         self.0.used.store(true, Ordering::Relaxed);
     }
 
@@ -226,13 +226,22 @@ impl Locks {
     /// The attempts that a read must wait for. Those that lock later also commit after the read began.
     pub(in crate::partition) fn writers(&self, read: Access<'_>) -> BTreeSet<AttemptId> {
         let mut writers = BTreeSet::new();
-        if self.prepared() > 0 && !planted(Bug::IgnoredLock) {
+        if self.prepared() > 0 && !injected(Bug::IgnoredLock) {
             self.table().any_holder(read, |holder| {
                 writers.insert(holder);
                 false
             });
         }
         writers
+    }
+
+    /// As [`writers`](Locks::writers), but empty for a stale read.
+    pub(in crate::partition) fn blockers(
+        &self,
+        read: Access<'_>,
+        wanted: Consistency,
+    ) -> BTreeSet<AttemptId> {
+        if wanted == Consistency::Stale { BTreeSet::new() } else { self.writers(read) }
     }
 
     /// Waits until these attempts have resolved here. False if the deadline passes first.
@@ -243,23 +252,23 @@ impl Locks {
     ) -> bool {
         let none_left = || {
             let table = self.table();
-            attempts.retain(|attempt| table.knows(*attempt));
+            attempts.retain(|attempt| table.contains(*attempt));
             attempts.is_empty().then_some(())
         };
         self.wait(deadline, none_left).await.is_some()
     }
 
-    /// Runs `look` at a moment when no transaction has locked one of the keys for writing.
+    /// Runs `read` under the table's mutex, unless one of the keys is write-locked.
     pub(in crate::partition) fn if_unlocked<T>(
         &self,
         keys: &[Bytes],
-        look: impl FnOnce() -> T,
+        read: impl FnOnce() -> T,
     ) -> Option<T> {
         let table = self.table();
         let locked = !table.keys.is_empty()
-            && !planted(Bug::IgnoredLock)
+            && !injected(Bug::IgnoredLock)
             && keys.iter().any(|key| table.any_holder(Access::Read(key), |_| true));
-        (!locked).then(look)
+        (!locked).then(read)
     }
 
     /// Calls `ready` now and after each release, until it returns something or the deadline passes.
@@ -296,7 +305,7 @@ impl Locks {
         self.0.coordinating.lock().contains(&attempt)
     }
 
-    /// What was already here at the previous call. A commit counts once this partition's own writes are visible.
+    /// Transactions already present at the previous call. A commit counts once this partition's writes are visible.
     pub(in crate::partition) fn sweep(&self) -> Overdue {
         let (table, mut overdue) = (&mut *self.table(), Overdue::default());
         for (attempt, prepared) in &mut table.prepared {

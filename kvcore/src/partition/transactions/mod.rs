@@ -1,4 +1,4 @@
-//! A partition's share of transactions.
+//! Per-partition transaction processing.
 //!
 //! - `apply` checks, stages and commits, deterministically.
 //! - `validate` checks a read-only transaction without the log, with the help of recent `deletions`.

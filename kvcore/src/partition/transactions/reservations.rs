@@ -1,10 +1,10 @@
-//! Reservations: they give contending operations their turn, oldest first.
+//! Reservations, which order contending operations oldest first.
 //!
 //! The leader holds back a write that conflicts with the reservation of an older operation. Nothing depends on that for
 //! safety, so reservations live only in the leader's memory and expire quickly. An operation waits only for older ones
-//! and holds no locks meanwhile, so waiting cannot deadlock. One that has waited for long makes itself exempt.
+//! and holds no locks meanwhile, so waiting cannot deadlock. After a long wait it becomes exempt.
 //!
-//! Each waits for the youngest of those that hold it back. So a release wakes one of the waiters for a key, however many there are.
+//! Each operation waits for the youngest one that blocks it, so a release wakes only one waiter per key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use super::footprint::Footprint;
 use super::locks::Locks;
 use crate::rpc::waits::Wait;
 use crate::types::transaction::{Access, Priority};
-use crate::types::{Budget, Owner, Room};
+use crate::types::{Budget, MemoryPermit, Owner};
 
 /// The longest that one request waits for its turn.
 pub const TURN_WAIT: Duration = Duration::from_millis(500);
 /// The longest that a reservation lasts after that wait.
-const LONGEST_HOLD: Duration = Duration::from_secs(3);
+const MAX_HOLD: Duration = Duration::from_secs(3);
 /// Reservations per partition, and their total bytes. An operation beyond these limits waits without one.
 const COUNT: usize = 1024;
 const BYTES: usize = 4 * 1024 * 1024;
@@ -40,7 +40,7 @@ struct Reservation {
     expires: Instant,
     /// Signalled when it is removed, or is to expire earlier.
     changed: Arc<Notify>,
-    _room: Room,
+    _permit: MemoryPermit,
 }
 
 impl Drop for Reservation {
@@ -76,6 +76,7 @@ impl Drop for Release<'_> {
 }
 
 impl Reservations {
+    /// The memory budget is multiplied by `2^limit_doublings`.
     pub(in crate::partition) fn new(locks: Locks, limit_doublings: u32) -> Reservations {
         Reservations { locks, budget: Budget::new(BYTES << limit_doublings), all: Mutex::default() }
     }
@@ -88,20 +89,20 @@ impl Reservations {
         footprint: Arc<Footprint>,
         hold: Duration,
     ) {
-        self.locks.note_used();
+        self.locks.mark_used();
         let (mut all, now) = (self.all.lock(), Instant::now());
         all.remove(&priority);
         let bytes: usize = footprint.accesses().map(Access::weight).sum();
         let take = || self.budget.take_for(owner, bytes.max(BYTES / COUNT));
-        let room = take().or_else(|_| {
+        let permit = take().or_else(|_| {
             all.retain(|_, reservation| reservation.expires > now);
             take()
         });
-        if let Ok(room) = room {
-            let expires = now + hold.min(LONGEST_HOLD);
+        if let Ok(permit) = permit {
+            let expires = now + hold.min(MAX_HOLD);
             all.insert(
                 priority,
-                Reservation { footprint, expires, changed: Arc::default(), _room: room },
+                Reservation { footprint, expires, changed: Arc::default(), _permit: permit },
             );
         }
     }
@@ -121,7 +122,7 @@ impl Reservations {
         let granted = self.wait_for_turn(priority, &footprint, deadline).await;
         // It may have been released meanwhile.
         if let Some(own) = self.all.lock().get_mut(&priority) {
-            let expires = Instant::now() + hold.min(LONGEST_HOLD);
+            let expires = Instant::now() + hold.min(MAX_HOLD);
             if expires < std::mem::replace(&mut own.expires, expires) {
                 own.changed.notify_waiters();
             }
@@ -151,8 +152,8 @@ impl Reservations {
         }
     }
 
-    /// The start time for an operation that arrives now. It is younger than all that have reserved, whatever their clocks said.
-    pub(in crate::partition) fn after_all(&self, now_ms: u64) -> u64 {
+    /// A start time for a new operation that is later than every reservation's, regardless of clock skew.
+    pub(in crate::partition) fn next_start_ms(&self, now_ms: u64) -> u64 {
         let all = self.all.lock();
         let later = all.range(Priority { began_ms: now_ms, nonce: 0 }..);
         let youngest = later.rev().find(|(_, reservation)| reservation.expires > Instant::now());
@@ -160,7 +161,7 @@ impl Reservations {
     }
 
     /// Whether an operation must wait for an older one.
-    pub(in crate::partition) fn hold_back(
+    pub(in crate::partition) fn must_wait(
         &self,
         priority: Priority,
         footprint: impl FnOnce() -> Arc<Footprint>,
@@ -195,12 +196,12 @@ mod tests {
         let reservations = Reservations::new(Locks::default(), 0);
         let [old, middle, young] = [1, 2, 3].map(|began_ms| Priority { began_ms, nonce: 0 });
         reservations.add(Owner::NONE, middle, writing(b"a"), Duration::MAX);
-        assert!(reservations.hold_back(young, || writing(b"a")));
-        assert!(!reservations.hold_back(young, || writing(b"b")));
-        assert!(!reservations.hold_back(middle, || writing(b"a")));
-        assert!(!reservations.hold_back(old, || writing(b"a")));
-        tokio::time::advance(LONGEST_HOLD).await;
-        assert!(!reservations.hold_back(young, || writing(b"a")));
+        assert!(reservations.must_wait(young, || writing(b"a")));
+        assert!(!reservations.must_wait(young, || writing(b"b")));
+        assert!(!reservations.must_wait(middle, || writing(b"a")));
+        assert!(!reservations.must_wait(old, || writing(b"a")));
+        tokio::time::advance(MAX_HOLD).await;
+        assert!(!reservations.must_wait(young, || writing(b"a")));
     }
 
     #[tokio::test(start_paused = true)]
@@ -208,11 +209,11 @@ mod tests {
         let reservations = Reservations::new(Locks::default(), 0);
         let future = Priority { began_ms: 11_000, nonce: u64::MAX };
         reservations.add(Owner::NONE, future, writing(b"a"), Duration::MAX);
-        let new = Priority { began_ms: reservations.after_all(1_000), nonce: 0 };
-        assert!(reservations.hold_back(new, || writing(b"a")));
-        assert_eq!(reservations.after_all(12_000), 12_000);
-        tokio::time::advance(LONGEST_HOLD).await;
-        assert_eq!(reservations.after_all(4_000), 4_000);
+        let new = Priority { began_ms: reservations.next_start_ms(1_000), nonce: 0 };
+        assert!(reservations.must_wait(new, || writing(b"a")));
+        assert_eq!(reservations.next_start_ms(12_000), 12_000);
+        tokio::time::advance(MAX_HOLD).await;
+        assert_eq!(reservations.next_start_ms(4_000), 4_000);
     }
 
     #[tokio::test(start_paused = true)]
@@ -239,25 +240,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_waiter_gets_its_turn_when_a_reservation_expires() {
-        let (reservations, begun) = (Reservations::new(Locks::default(), 0), Instant::now());
+        let (reservations, start_time) = (Reservations::new(Locks::default(), 0), Instant::now());
         let turn = |began_ms| {
             let priority = Priority { began_ms, nonce: 0 };
             reservations.take_turn(Owner::NONE, priority, writing(b"a"), TURN_WAIT, TURN_WAIT / 5)
         };
         assert_eq!(future::join_all([1, 2, 3].map(turn)).await, [true; 3]);
-        assert_eq!(begun.elapsed(), 2 * TURN_WAIT / 5);
+        assert_eq!(start_time.elapsed(), 2 * TURN_WAIT / 5);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn turns_go_by_age_and_nothing_holds_back_an_exempt_operation() {
+    async fn oldest_goes_first_and_exempt_operations_never_wait() {
         let reservations = Reservations::new(Locks::default(), 0);
         let [old, young] = [0, 2].map(|began_ms| Priority { began_ms, nonce: began_ms });
-        let turn = |of| {
-            reservations.take_turn(Owner::NONE, of, writing(b"a"), Duration::MAX, LONGEST_HOLD)
-        };
+        let turn =
+            |of| reservations.take_turn(Owner::NONE, of, writing(b"a"), Duration::MAX, MAX_HOLD);
         assert!(turn(old).await);
         assert!(!turn(young).await);
-        assert!(!reservations.hold_back(young.exempt(), || writing(b"a")));
+        assert!(!reservations.must_wait(young.exempt(), || writing(b"a")));
         reservations.release(old);
         assert!(turn(young).await);
     }

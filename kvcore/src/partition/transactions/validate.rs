@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::checks::{self, Checked, Named};
+use super::checks::{self, CheckedKeys, CheckedState};
 use crate::engine::{Family, View, keys};
 use crate::partition::prefetch::Stored;
 use crate::partition::readers::Readers;
 use crate::partition::replica::Replica;
 use crate::types::transaction::{Access, Check, Part, within};
-use crate::types::{Bug, Consistency, GroupId, Result, Revision, planted};
+use crate::types::{Bug, Consistency, GroupId, Result, Revision, injected};
 
-impl Checked for (Arc<dyn View>, GroupId) {
+impl CheckedState for (Arc<dyn View>, GroupId) {
     fn revision(&mut self, key: &[u8]) -> Result<Revision> {
         Ok(Stored::of(self.0.get(Family::Data, &keys::data(self.1, key))?)?.revision)
     }
 
-    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &Named) -> Result<bool> {
+    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &CheckedKeys) -> Result<bool> {
         checks::has_other_key(self.0.as_ref(), range, named, &|_| false)
     }
 }
@@ -41,15 +41,15 @@ impl Replica {
         since: Option<u64>,
         readers: &Readers,
     ) -> Result<bool> {
-        self.prove(Consistency::Linearizable).await?;
+        self.ensure_fresh(Consistency::Linearizable).await?;
         self.wait_for(part.accesses().flat_map(|read| self.locks.writers(read)).collect()).await?;
         self.expire_accessed(part.accesses()).await?;
-        let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        let (view, group) = (self.engine_view()?, self.group_id());
         if self.check_placed(part.accesses().filter_map(Access::key)).is_err() {
             return Ok(false);
         }
         // After the view, so that it has every deletion that the view has.
-        let deleted = match planted(Bug::NoDeletionList) {
+        let deleted = match injected(Bug::NoDeletionList) {
             true => Some(Vec::new()),
             false => since.and_then(|count| self.deletions.since(count)),
         };
@@ -59,7 +59,7 @@ impl Replica {
                 None => Ok(Ok(stayed_absent(&part, deleted.map(BTreeSet::from_iter).as_ref()))),
             }
         });
-        self.sound(read.await)?.or_else(|failed| failed.into_result().map(|_| false))
+        self.check_read(read.await)?.or_else(|failed| failed.into_result().map(|_| false))
     }
 }
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use super::feed::Feed;
+use super::format::{CHUNK_OVERHEAD, Header};
 use super::history::{self, History};
 use super::subscriptions::Subscriptions;
 use crate::engine::{Batch, Family, View, keys};
@@ -18,42 +18,12 @@ use crate::types::level::{self, FeatureLevel};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{GroupId, Kind, Outcome, Owner, Result, Revision};
 
-/// A chunk takes no further change above this size.
+/// The size at which a chunk is closed.
 const CHUNK_BYTES: usize = 32 * 1024;
-/// What a chunk counts besides its bytes.
-pub(super) const CHUNK_OVERHEAD: u64 = 128;
-/// One change updates the records of at most so many subscriptions. The others are no longer tracked.
+/// One change updates the records of at most this many subscriptions. The others are no longer tracked.
 const TRACKED: usize = 8;
 
-/// The journal's counters.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::partition) struct Header {
-    /// The last position that was assigned.
-    pub(super) position: u64,
-    /// Changes up to this position may have been trimmed.
-    pub(super) floor: u64,
-    /// The bytes that trimming keeps.
-    pub(super) budget: u64,
-}
-
-impl Header {
-    pub(super) fn read(view: &dyn View, group: GroupId) -> Result<Header> {
-        records::decode_or_default(view.get(Family::Meta, &keys::journal_header(group))?)
-    }
-}
-
-/// The changes in a chunk.
-pub(in crate::partition) fn changes(mut chunk: &[u8]) -> Result<Vec<Journaled<&[u8]>>> {
-    let mut changes = Vec::new();
-    while !chunk.is_empty() {
-        let (change, rest) = postcard::take_from_bytes(chunk).map_err(records::corrupt)?;
-        changes.push(change);
-        chunk = rest;
-    }
-    Ok(changes)
-}
-
-/// The journal, as apply sees it.
+/// The write side of the journal.
 pub(in crate::partition) struct Journal {
     group: GroupId,
     pub(in crate::partition) feed: Feed,
@@ -72,7 +42,7 @@ pub(in crate::partition) struct Journal {
     changed: BTreeSet<Filter>,
     /// The chunk that is being filled.
     open: Vec<u8>,
-    /// The chunks in the batch under construction, with their positions.
+    /// The chunks in the pending batch, with their positions.
     unwritten: Vec<(u64, Bytes)>,
 }
 
@@ -108,7 +78,7 @@ impl Journal {
         self.watched = subscriptions.len() > 0;
         records::each(view, keys::journal_from(group, 0), 0, &mut |item| {
             let [position] = records::numbers(&item.key)?;
-            self.note_chunk(position, item.length);
+            self.index_chunk(position, item.length);
             Ok(())
         })?;
         self.feed.replace(subscriptions, self.header);
@@ -120,8 +90,8 @@ impl Journal {
         self.watched && self.feed.lock().subscriptions.matches(key)
     }
 
-    /// Notes a put, or without a value a delete, if the key is watched.
-    pub(in crate::partition) fn note(
+    /// Records a put, or a delete if `value` is `None`, if the key is watched.
+    pub(in crate::partition) fn record(
         &mut self,
         key: &[u8],
         value: Option<&[u8]>,
@@ -152,7 +122,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Notes the change at the current position in the subscriptions that match it.
+    /// Records the change at the current position in the subscriptions that match it.
     fn track(&mut self, key: &Bytes) {
         let (Header { position, floor, .. }, mut matched) = (self.header, 0);
         self.feed.lock().subscriptions.each_matching(key, |filter, subscription| {
@@ -197,12 +167,12 @@ impl Journal {
         if !self.open.is_empty() {
             let (position, chunk) = (self.header.position, std::mem::take(&mut self.open));
             batch.put(Family::Meta, keys::journal_from(self.group, position).start, &chunk);
-            self.note_chunk(position, chunk.len());
+            self.index_chunk(position, chunk.len());
             self.unwritten.push((position, chunk.into_boxed_slice().into()));
         }
     }
 
-    fn note_chunk(&mut self, position: u64, length: usize) {
+    fn index_chunk(&mut self, position: u64, length: usize) {
         let bytes = length as u64 + CHUNK_OVERHEAD;
         self.chunks.push_back((position, bytes));
         self.bytes += bytes;

@@ -1,4 +1,4 @@
-//! What apply shares with the readers of the journal.
+//! State that apply shares with the journal's readers.
 //!
 //! Subscriptions change when they are applied, so they are never older than a view of the engine. The end of the journal
 //! is published when its batch is written. A poll that waits here has missed no change up to the published position.
@@ -11,13 +11,13 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::apply::{CHUNK_OVERHEAD, Header, changes};
 use super::filters::Filters;
+use super::format::{CHUNK_OVERHEAD, Header, changes};
 use super::subscriptions::Subscriptions;
 use super::tail::Tail;
 use crate::types::watch::Filter;
 
-/// The tail keeps one in so many bytes of the journal's budget.
+/// The tail's size limit is the journal's budget divided by this.
 const TAIL_SHARE: u64 = 64;
 
 /// The shared state of one replica. Clones share it.
@@ -32,20 +32,20 @@ pub(super) struct Shared {
     pub(super) bytes: u64,
     /// Empty until this replica has served a poll.
     pub(super) tail: Tail,
-    pub(super) waiting: BTreeMap<u64, Waiting>,
+    pub(super) waiting: BTreeMap<u64, WaitingPoll>,
     pub(super) last_poll: u64,
     /// The term in which the use of subscriptions is being tracked, and when unused ones were last looked for.
     pub(super) tracked: Option<(u64, Instant)>,
 }
 
 /// A poll that waits for a change.
-pub(super) struct Waiting {
+pub(super) struct WaitingPoll {
     pub(super) filters: Arc<Filters>,
-    /// The most that it takes, in bytes of chunks.
+    /// The maximum size of its response, in bytes of chunks.
     pub(super) bytes: usize,
-    /// What the journal has grown by since it began to wait.
+    /// The journal's growth since the poll began to wait.
     pub(super) passed: u64,
-    /// Gets a position, and the chunks up to it that may matter.
+    /// Receives a position, and the possibly matching chunks up to it.
     pub(super) wake: oneshot::Sender<(u64, Arc<[Bytes]>)>,
 }
 
@@ -59,7 +59,7 @@ impl Shared {
         existed
     }
 
-    /// Answers all waiting polls, without changes.
+    /// Completes all waiting polls, without changes.
     pub(super) fn end_polls(&mut self) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             drop(waiting.wake.send((self.header.position, Arc::default())));
@@ -72,12 +72,12 @@ impl Feed {
         self.0.lock()
     }
 
-    /// Answers all waiting polls, without changes.
+    /// Completes all waiting polls, without changes.
     pub(in crate::partition) fn end_polls(&self) {
         self.lock().end_polls();
     }
 
-    /// Replaces everything by what was loaded.
+    /// Replaces the state after a load.
     pub(super) fn replace(&self, mut subscriptions: Subscriptions, header: Header) {
         let mut shared = self.lock();
         subscriptions.limit = shared.subscriptions.limit;
@@ -86,6 +86,7 @@ impl Feed {
         *shared = Shared { subscriptions, header, tail, last_poll, ..Shared::default() };
     }
 
+    /// Multiplies the limit on subscriptions by `2^doublings`.
     pub(in crate::partition) fn set_limit_doublings(&self, doublings: u32) {
         self.lock().subscriptions.limit = crate::types::limits::SUBSCRIPTION_BYTES << doublings;
     }
@@ -106,13 +107,13 @@ impl Feed {
         let size: usize = chunks.iter().map(Bytes::len).sum();
         let all: Vec<_> = chunks.iter().flat_map(|chunk| changes(chunk)).flatten().collect();
         let grown = size as u64 + CHUNK_OVERHEAD * chunks.len() as u64;
-        let concerned = |_: &u64, waiting: &mut Waiting| {
+        let should_wake = |_: &u64, waiting: &mut WaitingPoll| {
             // Its client must learn of the new position well before the old one is trimmed: this poll may be lost.
             waiting.passed += grown;
             waiting.passed > header.budget / 4
                 || all.iter().any(|change| waiting.filters.matches(change.key))
         };
-        let woken: Vec<_> = shared.waiting.extract_if(.., concerned).collect();
+        let woken: Vec<_> = shared.waiting.extract_if(.., should_wake).collect();
         drop(shared);
         for (_, waiting) in woken {
             drop(waiting.wake.send(match size <= waiting.bytes {

@@ -10,7 +10,7 @@ pub(super) struct Filters {
     /// The lengths of the prefixes, ascending and without repetitions.
     lengths: Vec<usize>,
     /// Whether their client predates key groups.
-    pub(super) of_old_client: bool,
+    pub(super) from_old_client: bool,
 }
 
 impl Filters {
@@ -19,7 +19,7 @@ impl Filters {
             sorted: Vec::with_capacity(all.len()),
             all,
             lengths: Vec::new(),
-            of_old_client: false,
+            from_old_client: false,
         };
         for (index, filter) in (0..=u16::MAX).zip(&filters.all) {
             if let Err(at) = filters.search(filter.borrowed()) {

@@ -1,10 +1,10 @@
-//! Where a subscription's changes lie in the journal, so that trimming other keys' changes does not end its cursors.
+//! Bounds a subscription's changes in the journal, so that trimming other keys' changes keeps its cursors valid.
 
 use crate::partition::records;
 use crate::types::watch::Filter;
 use crate::types::{Owner, Result};
 
-/// The bounds of changes that may lie anywhere.
+/// The bounds of untracked changes.
 const UNKNOWN: [u64; 2] = [0, u64::MAX];
 
 /// Replicated with its subscription.
@@ -17,7 +17,6 @@ pub(in crate::partition) struct History {
 }
 
 impl History {
-    /// That of a new subscription.
     pub(super) fn new(start: u64, tracked: bool) -> History {
         History { start, changes: if tracked { [start; 2] } else { UNKNOWN } }
     }
@@ -32,7 +31,7 @@ impl History {
         if floor < first { self.start } else { self.start.max(floor.min(last)) }
     }
 
-    /// The same after a matching change.
+    /// The history after a matching change.
     pub(super) fn changed(self, position: u64, floor: u64) -> History {
         match self.changes {
             [_, last] if last <= floor.max(self.start) => {
@@ -71,7 +70,7 @@ mod tests {
 
     #[test]
     fn no_cursor_misses_a_trimmed_change_and_one_after_the_last_change_resumes() {
-        // Each bit says whether the change at that position matches. The journal keeps three changes.
+        // Each bit is whether the change at that position matches. The journal keeps three changes.
         for (pattern, tracked) in (0..1 << 12).flat_map(|it| [(it, true), (it, false)]) {
             let last_up_to = |end: u64| (2..=end).rfind(|at| pattern >> (at - 2) & 1 == 1);
             let (mut history, mut floor) = (History::new(1, tracked), 0);

@@ -1,4 +1,4 @@
-//! Serves watches at the leader: subscribes, reads the journal, and ends subscriptions that nobody can resume.
+//! Serves watches at the leader: subscribes, reads the journal, and ends subscriptions that cannot be resumed.
 //!
 //! The journal holds only committed changes, so a poll needs no read barrier, except to report a missing subscription.
 
@@ -9,13 +9,13 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::apply::{Header, changes};
-use super::feed::{Feed, Shared, Waiting};
+use super::feed::{Feed, Shared, WaitingPoll};
 use super::filters::Filters;
+use super::format::{Header, changes};
 use super::subscriptions::UNUSED;
-use crate::engine::{Family, Measure, keys};
+use crate::engine::{Family, PageLimits, keys};
+use crate::partition::records;
 use crate::partition::replica::Replica;
-use crate::partition::{apply, records};
 use crate::types::coordination::Coordination;
 use crate::types::key_groups::Colocation;
 use crate::types::watch::{Filter, Journaled};
@@ -31,7 +31,7 @@ pub struct Subscribed {
     pub oldest: u64,
 }
 
-/// The answer to a poll.
+/// The response to a poll.
 #[derive(Default)]
 pub struct Polled {
     /// The matching changes up to `position`, in order.
@@ -52,7 +52,7 @@ impl Drop for Registered<'_> {
 }
 
 impl Shared {
-    /// Notes the use of the filters, and lists those whose history after a position is incomplete.
+    /// Records the use of the filters, and lists those whose history after a position is incomplete.
     fn incomplete(&mut self, filters: &Filters, after: u64, floor: u64) -> Vec<(u32, u64)> {
         let oldest = filters.all.iter().map(|filter| {
             let subscription = self.subscriptions.touch(filter.borrowed(), self.header.position);
@@ -77,7 +77,7 @@ fn matching(chunks: &[Bytes], filters: &Filters, after: u64) -> Result<Vec<Journ
 }
 
 impl Replica {
-    /// Makes sure that changes that match a filter are journaled. `admit` is asked before anything is written.
+    /// Ensures that changes matching a filter are journaled. Calls `admit` before writing anything.
     ///
     /// # Errors
     /// `Overloaded` if there are too many subscriptions in use; as [`write`](Replica::write) and `admit`.
@@ -105,7 +105,7 @@ impl Replica {
             if unused.is_empty() {
                 return too_many();
             }
-            self.unsubscribe(unused).await?;
+            self.submit(Coordination::Unsubscribe(unused)).await?.into_result()?;
         }
         let subscribe = Coordination::Subscribe { filter: filter.copied(), journal_bytes };
         let command =
@@ -124,14 +124,14 @@ impl Replica {
 
     /// The point that reads have reached, if the filter's subscription is active there and is not being ended.
     async fn subscribed(&self, filter: &Filter) -> Result<Option<Subscribed>> {
-        let (group, view) = (self.group().tag().group, self.group().look(|| self.engine.view())?);
+        let (group, view) = (self.group_id(), self.engine_view()?);
         let read = self.readers.read(move || {
             Ok((
                 Header::read(view.as_ref(), group)?,
-                apply::Header::read(view.as_ref(), group)?.revision,
+                records::Header::read(view.as_ref(), group)?.revision,
             ))
         });
-        let (Header { position, floor, .. }, revision) = self.sound(read.await)?;
+        let (Header { position, floor, .. }, revision) = self.check_read(read.await)?;
         let mut shared = self.feed.lock();
         let Some(subscription) = shared.subscriptions.touch(filter.borrowed(), position) else {
             return Ok(None);
@@ -142,10 +142,6 @@ impl Replica {
             revision,
             oldest,
         }))
-    }
-
-    async fn unsubscribe(&self, filters: Vec<Filter>) -> Result<()> {
-        self.submit(Coordination::Unsubscribe(filters)).await?.into_result().map(drop)
     }
 
     /// Whether the journal may grow beyond `bytes`.
@@ -201,7 +197,7 @@ impl Replica {
             if unused.is_empty() {
                 return Ok(());
             }
-            self.unsubscribe(unused).await?;
+            self.submit(Coordination::Unsubscribe(unused)).await?.into_result()?;
         }
     }
 
@@ -213,13 +209,13 @@ impl Replica {
     pub async fn poll(
         &self,
         filters: Vec<Filter>,
-        of_old_client: bool,
+        from_old_client: bool,
         mut after: u64,
         bytes: usize,
         wait: Duration,
     ) -> Result<Polled> {
         let mut filters = Filters::new(filters);
-        filters.of_old_client = of_old_client;
+        filters.from_old_client = from_old_client;
         let (deadline, filters) = (Instant::now() + wait, Arc::new(filters));
         let (wake, mut woken) = oneshot::channel();
         let registered = loop {
@@ -231,7 +227,7 @@ impl Replica {
                 let (id, position) = (shared.last_poll, shared.header.position);
                 let complete = shared.incomplete(&filters, after, 0).is_empty();
                 if complete && after >= position {
-                    let waiting = Waiting { filters: filters.clone(), bytes, passed: 0, wake };
+                    let waiting = WaitingPoll { filters: filters.clone(), bytes, passed: 0, wake };
                     shared.waiting.insert(id, waiting);
                     break Registered(&self.feed, id);
                 }
@@ -269,20 +265,20 @@ impl Replica {
         Ok(Polled { position, ..Polled::default() })
     }
 
-    /// Reads one page of the journal, and says whether there is more.
+    /// Reads one page of the journal, and returns whether there is more.
     async fn read_journal(
         &self,
         filters: &Arc<Filters>,
         after: u64,
         bytes: usize,
     ) -> Result<(Polled, bool)> {
-        let (group, set) = (self.group().tag().group, filters.clone());
-        let view = self.group().look(|| self.engine.view())?;
+        let (group, set) = (self.group_id(), filters.clone());
+        let view = self.engine_view()?;
         let read = self.readers.read(move || {
             let header = Header::read(view.as_ref(), group)?;
             let rest = keys::journal_from(group, after.saturating_add(1));
             let page =
-                view.page(Family::Meta, rest, false, Measure::of(limits::PAGE_PAIRS, bytes))?;
+                view.page(Family::Meta, rest, false, PageLimits::of(limits::PAGE_PAIRS, bytes))?;
             let [position] = match page.items.last().filter(|_| page.more) {
                 Some(last) => records::numbers(&last.key)?,
                 None => [header.position.max(after)],
@@ -290,7 +286,7 @@ impl Replica {
             let chunks: Vec<Bytes> = page.items.into_iter().map(|item| item.value).collect();
             Ok((matching(&chunks, &set, after)?, position, header.floor, page.more))
         });
-        let (changes, position, floor, more) = self.sound(read.await)?;
+        let (changes, position, floor, more) = self.check_read(read.await)?;
         let incomplete = self.feed.lock().incomplete(filters, after, floor);
         Ok((Polled { changes, position, incomplete }, more))
     }
@@ -298,11 +294,11 @@ impl Replica {
     /// Whether a client that predates key groups waits here for changes that a rule would affect.
     pub fn has_old_watcher(&self, rule: &Colocation) -> bool {
         let shared = self.feed.lock();
-        let old = shared.waiting.values().filter(|poll| poll.filters.of_old_client);
+        let old = shared.waiting.values().filter(|poll| poll.filters.from_old_client);
         old.flat_map(|poll| &poll.filters.all).any(|filter| rule.affects(filter.borrowed()))
     }
 
-    /// Answers the polls that wait here, so that their clients look for the leader.
+    /// Completes the waiting polls, so that their clients find the leader.
     pub fn end_polls(&self) {
         self.feed.end_polls();
     }

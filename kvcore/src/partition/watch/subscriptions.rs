@@ -15,9 +15,9 @@ use crate::types::{Owner, Shares, limits};
 
 /// A subscription that no poll has named for this long is unused.
 pub(super) const UNUSED: Duration = Duration::from_secs(60);
-/// What a subscription counts besides its key.
+/// The overhead counted per subscription.
 const OVERHEAD: usize = 128;
-/// The weight of the subscriptions that one command ends.
+/// The maximum total size of the subscriptions that one command ends.
 const ENDED_BYTES: usize = 256 * 1024;
 
 /// A key or prefix. Short ones need no allocation.
@@ -79,7 +79,7 @@ pub(super) struct Subscription {
     pub(super) ending: bool,
 }
 
-/// A map from filters, which tells quickly whether any of them matches a key.
+/// Subscriptions by filter, indexed for matching keys.
 pub(super) struct Subscriptions {
     keys: BTreeMap<Key, Subscription>,
     prefixes: BTreeMap<Key, Subscription>,
@@ -127,7 +127,7 @@ impl Subscriptions {
         self.weight.would_exceed(owner, OVERHEAD + key.len(), self.limit)
     }
 
-    /// The same, or whether the partition's limit is reached.
+    /// Whether the owner's share or the partition's limit is reached.
     pub(super) fn is_full_for(&self, owner: Owner, key: &[u8]) -> bool {
         self.weight.total() >= self.limit || self.exceeds_share(owner, key)
     }
@@ -172,7 +172,7 @@ impl Subscriptions {
         self.keys.contains_key(key) || heads.any(|head| self.prefixes.contains_key(head))
     }
 
-    /// Visits the subscriptions that match a key: that of the key, and then the prefixes from the shortest.
+    /// Visits the subscriptions that match a key: the exact one, then the prefixes from the shortest.
     pub(super) fn each_matching<'a>(
         &mut self,
         key: &'a [u8],
@@ -188,7 +188,7 @@ impl Subscriptions {
         }
     }
 
-    /// Notes that a subscription is used at a position of the journal, and returns it.
+    /// Records that a subscription is used at a position of the journal, and returns it.
     pub(super) fn touch(&mut self, filter: Filter<&[u8]>, position: u64) -> Option<&Subscription> {
         let second = self.second();
         let subscription = self.get_mut(filter)?;
@@ -196,7 +196,7 @@ impl Subscriptions {
         Some(subscription)
     }
 
-    /// Notes a use of all subscriptions, or only of those that have had none.
+    /// Marks all subscriptions as used, or only those never used before.
     pub(super) fn touch_all(&mut self, position: u64, only_new: bool) {
         let second = self.second();
         let all = self.keys.values_mut().chain(self.prefixes.values_mut());
@@ -205,13 +205,13 @@ impl Subscriptions {
         }
     }
 
-    /// Selects unused subscriptions to make room. The search holds up apply, so it is not repeated within a second of
+    /// Selects unused subscriptions to evict. The search blocks apply, so it is not repeated within a second of
     /// finding nothing.
     pub(super) fn select_for_eviction(&mut self, position: u64) -> Vec<Filter> {
         if self.all_used == self.second() {
             return Vec::new();
         }
-        // Their subscribers may not have been answered yet.
+        // New subscriptions may still have a response pending.
         self.touch_all(position, true);
         let unused = self.select_unused(None);
         if unused.is_empty() {
@@ -222,7 +222,7 @@ impl Subscriptions {
 
     /// Selects the unused subscriptions, least recently used first, and marks them as ending. Given the journal's floor,
     /// it leaves those whose last cursor can still resume. Cursors below the floor may use only half of the limit, because
-    /// after a restart nothing counts as unused and can make room.
+    /// after a restart nothing counts as unused and can be evicted.
     pub(super) fn select_unused(&mut self, floor: Option<u64>) -> Vec<Filter> {
         let recent = self.second().saturating_sub(UNUSED.as_secs() as u32);
         let (weight, half) = (&self.weight, self.limit / 2);

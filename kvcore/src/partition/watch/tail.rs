@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::apply::CHUNK_OVERHEAD;
+use super::format::CHUNK_OVERHEAD;
 
 /// Consecutive chunks up to the end of the journal, each with the position of its last change.
 #[derive(Default)]
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_answers_completely_or_not_at_all() {
+    fn after_returns_all_chunks_or_none() {
         let (mut tail, limit) = (Tail::new(5), 2 * (CHUNK_OVERHEAD + 2));
         assert_eq!((tail.after(4, 100), tail.after(5, 100)), (None, Some(Vec::new())));
         for (position, chunk) in [(7, "aa"), (10, "bb"), (12, "cc")] {

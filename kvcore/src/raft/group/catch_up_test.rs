@@ -2,93 +2,96 @@
 
 use super::*;
 
-/// Has all that run forget nearly all of their logs.
-async fn trim_all(sites: &[Site]) {
-    let deadline = Instant::now() + PATIENCE;
-    for site in sites.iter().filter(|site| site.running().is_some()) {
-        while site.log.weight().entries > 3 {
-            assert!(Instant::now() < deadline, "{:?}", site.log.weight());
-            site.group().trim(0).await.unwrap();
+/// Purges nearly the whole log of each running replica.
+async fn purge_logs(nodes: &[TestNode]) {
+    let deadline = Instant::now() + TIMEOUT;
+    for node in nodes.iter().filter(|node| node.running().is_some()) {
+        while node.log.weight().entries > 3 {
+            assert!(Instant::now() < deadline, "{:?}", node.log.weight());
+            node.group().compact_log(0).await.unwrap();
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 }
 
-/// Stops a follower, has the others write and change their leader meanwhile, and starts it again. The
-/// new leader knows nothing of how far the follower had come, and has to find out.
-pub(super) async fn away(
-    sites: &mut [Site],
-    trim: bool,
+/// Stops a follower, writes `payloads`, transfers leadership and restarts the follower, so that the new
+/// leader must probe its log. Returns the follower's index.
+async fn restart_lagging_follower(
+    nodes: &mut [TestNode],
+    purge: bool,
     payloads: impl Iterator<Item = String>,
 ) -> usize {
-    let follower = (leader(sites).unwrap() + 1) % 3;
-    sites[follower].stop().await;
+    let follower = (leader(nodes).unwrap() + 1) % 3;
+    nodes[follower].stop().await;
     for payload in payloads {
-        propose(sites, &payload).await;
+        propose(nodes, &payload).await;
     }
-    if trim {
-        trim_all(sites).await;
+    if purge {
+        purge_logs(nodes).await;
     }
-    let heir = sites[(follower + 1) % 3].group();
-    let deadline = Instant::now() + PATIENCE;
-    while !heir.leads() {
-        assert!(Instant::now() < deadline, "leadership is not handed over");
-        if let Some(leader) = leader(sites) {
-            sites[leader].group().hand_over(heir.tag().replica).await.unwrap();
+    let successor = nodes[(follower + 1) % 3].group();
+    let deadline = Instant::now() + TIMEOUT;
+    while !successor.leads() {
+        assert!(Instant::now() < deadline, "leadership transfer timed out");
+        if let Some(leader) = leader(nodes) {
+            nodes[leader].group().transfer_leadership(successor.tag().replica).await.unwrap();
         }
-        heir.changed(Duration::from_millis(200)).await;
+        successor.changed(Duration::from_millis(200)).await;
     }
-    sites[follower].relink().await;
-    introduce(sites);
-    sites[follower].start().await;
+    restart(nodes, follower).await;
     follower
 }
 
 #[tokio::test]
-async fn a_replica_that_was_away_catches_up_by_the_log() {
-    let mut sites = three().await;
-    let meanwhile = (0..200).map(|number| format!("meanwhile {number}"));
-    let follower = away(&mut sites, false, meanwhile).await;
-    all_equal(&sites).await;
-    assert_eq!(sites[follower].list().len(), 200);
-    assert_eq!(sites[follower].desk.chunks.load(Ordering::SeqCst), 0);
-    close(sites).await;
+async fn a_restarted_replica_catches_up_from_the_log() {
+    let mut nodes = three_nodes().await;
+    let payloads = (0..200).map(|number| format!("meanwhile {number}"));
+    let follower = restart_lagging_follower(&mut nodes, false, payloads).await;
+    wait_converged(&nodes).await;
+    assert_eq!(nodes[follower].list().len(), 200);
+    assert_eq!(nodes[follower].handler.chunks.load(Ordering::SeqCst), 0);
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn a_replica_that_was_away_for_too_long_catches_up_by_a_snapshot() {
-    let mut sites = three().await;
-    let meanwhile = (0..300).map(|number| format!("meanwhile {number}"));
-    let follower = away(&mut sites, true, meanwhile).await;
-    all_equal(&sites).await;
-    assert!(sites[follower].desk.chunks.load(Ordering::SeqCst) > 0);
+async fn a_replica_that_needs_purged_entries_catches_up_from_a_snapshot() {
+    let mut nodes = three_nodes().await;
+    let payloads = (0..300).map(|number| format!("meanwhile {number}"));
+    let follower = restart_lagging_follower(&mut nodes, true, payloads).await;
+    wait_converged(&nodes).await;
+    assert!(nodes[follower].handler.chunks.load(Ordering::SeqCst) > 0);
     // The log is purged right after the state has been replaced.
-    let purged = || sites[follower].log.state().purged.is_some();
+    let purged = || nodes[follower].log.state().purged.is_some();
     eventually("the log is purged", purged).await;
-    // And it goes on by the log.
-    propose(&sites, "last").await;
-    all_equal(&sites).await;
-    assert_eq!(sites[follower].list().last(), Some(&Bytes::from_static(b"last")));
-    close(sites).await;
+    // Log replication resumes.
+    propose(&nodes, "last").await;
+    wait_converged(&nodes).await;
+    assert_eq!(nodes[follower].list().last(), Some(&Bytes::from_static(b"last")));
+    close(nodes).await;
+}
+
+/// Three replicas, with a snapshot transfer stalled at `chunk`. Also returns the receiver's index.
+pub(super) async fn with_stalled_snapshot(chunk: u32) -> (Vec<TestNode>, usize) {
+    let mut nodes = three_nodes().await;
+    let follower = (leader(&nodes).unwrap() + 1) % 3;
+    *nodes[follower].handler.stall_at_chunk.lock() = Some(chunk);
+    // A chunk holds 1 MiB.
+    let large = "x".repeat(400_000);
+    let payloads = (0..12).map(|number| format!("{number} {large}"));
+    assert_eq!(restart_lagging_follower(&mut nodes, true, payloads).await, follower);
+    tokio::time::timeout(TIMEOUT, nodes[follower].handler.reached.notified()).await.unwrap();
+    (nodes, follower)
 }
 
 #[tokio::test]
-async fn a_snapshot_that_was_broken_off_is_begun_again() {
-    let mut sites = three().await;
-    let follower = (leader(&sites).unwrap() + 1) % 3;
-    *sites[follower].desk.stuck.lock() = Some(2);
-    // Each part takes a megabyte.
-    let large = "x".repeat(400_000);
-    let meanwhile = (0..12).map(|number| format!("{number} {large}"));
-    assert_eq!(away(&mut sites, true, meanwhile).await, follower);
-    let reached = sites[follower].desk.reached.notified();
-    tokio::time::timeout(PATIENCE, reached).await.unwrap();
-    let before = sites[follower].desk.chunks.load(Ordering::SeqCst);
-    assert_eq!(sites[follower].list().len(), 0);
-    sites[follower].relink().await;
-    introduce(&sites);
-    all_equal(&sites).await;
-    assert_eq!(sites[follower].list().len(), 12);
-    assert!(sites[follower].desk.chunks.load(Ordering::SeqCst) > before + 2);
-    close(sites).await;
+async fn an_interrupted_snapshot_is_restarted() {
+    let (mut nodes, follower) = with_stalled_snapshot(2).await;
+    let before = nodes[follower].handler.chunks.load(Ordering::SeqCst);
+    assert_eq!(nodes[follower].list().len(), 0);
+    nodes[follower].reconnect().await;
+    exchange_addresses(&nodes);
+    wait_converged(&nodes).await;
+    assert_eq!(nodes[follower].list().len(), 12);
+    assert!(nodes[follower].handler.chunks.load(Ordering::SeqCst) > before + 2);
+    close(nodes).await;
 }

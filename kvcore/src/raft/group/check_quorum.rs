@@ -7,18 +7,18 @@ use openraft::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use super::{Group, LAG};
+use super::{Group, MAX_LAG};
 use crate::raft::storage::offline::INITIAL;
 use crate::raft::types::{Vote, log_id};
 use crate::types::{Error, Result};
 
 /// No replica has this id.
-const NOBODY: u64 = 0;
+const NO_REPLICA: u64 = 0;
 
 impl Group {
-    /// How long ago the leader here sent what a quorum has last answered; `None` if none has in this term.
+    /// The age of the last request that a quorum acknowledged to this leader; `None` if there is none in this term.
     pub fn quorum_age(&self) -> Option<Duration> {
-        let agreed = self.quiescence.agreed_age();
+        let ack_age = self.quiescence.ack_age();
         let metrics = self.metrics.borrow_watched();
         let alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
         if alone {
@@ -27,7 +27,7 @@ impl Group {
         metrics
             .last_quorum_acked
             .as_ref()
-            .map(|at| at.elapsed().min(agreed.unwrap_or(Duration::MAX)))
+            .map(|at| at.elapsed().min(ack_age.unwrap_or(Duration::MAX)))
     }
 
     /// How long the last voter took to grant this replica its vote, which is at least one sync of its disk.
@@ -35,16 +35,16 @@ impl Group {
         self.log.backoff().vote_latency()
     }
 
-    /// Whether this replica leads and a quorum answers it, or follows a leader that it hears from.
+    /// Whether this replica leads a responsive quorum, or has had recent contact with its leader.
     pub fn has_working_leader(&self) -> bool {
-        let age = if self.leads() { self.quorum_age() } else { self.quiescence.heard_age() };
+        let age = if self.leads() { self.quorum_age() } else { self.quiescence.contact_age() };
         self.leader().is_some() && age.is_some_and(|age| age <= self.progress.liveness_window())
     }
 
     /// Whether a quorum can count on this replica: it votes, has a working leader and has applied nearly all of the log.
     pub fn is_current(&self) -> bool {
         let applied = self.metrics.borrow_watched().last_applied.map_or(0, |at| at.index);
-        self.votes() && self.has_working_leader() && applied + LAG >= self.progress.committed()
+        self.votes() && self.has_working_leader() && applied + MAX_LAG >= self.progress.committed()
     }
 
     /// Whether a group that was created with state has committed an entry since, so that a quorum has that state.
@@ -53,14 +53,14 @@ impl Group {
         applied.is_some_and(|at| at.index > INITIAL.index)
     }
 
-    /// Ends this replica's leadership of that term, unless a quorum has answered meanwhile; whether it did. openraft has
-    /// no call for that, so the replica votes for nobody in the next term.
+    /// Steps down as leader of `term`, unless a quorum has responded meanwhile. Returns whether it did.
+    /// openraft has no call for this, so the replica votes for a nonexistent id in the next term.
     ///
     /// # Errors
     /// `Internal` if the replica has stopped.
     pub async fn step_down(&self, term: u64) -> Result<bool> {
         let request =
-            VoteRequest::new(Vote::new(term + 1, NOBODY), self.log.state().last.map(log_id));
+            VoteRequest::new(Vote::new(term + 1, NO_REPLICA), self.log.state().last.map(log_id));
         let voted = self.raft.vote(request).await;
         self.wake();
         Ok(voted

@@ -1,141 +1,134 @@
 //! Tests log compaction, including replicas that still need the entries.
 
-use super::catch_up::away;
+use super::catch_up::with_stalled_snapshot;
 use super::*;
 
 #[tokio::test]
-async fn a_log_keeps_what_it_is_told_to_and_what_a_snapshot_under_way_needs() {
-    let mut sites = three().await;
-    let follower = (leader(&sites).unwrap() + 1) % 3;
-    *sites[follower].desk.stuck.lock() = Some(1);
-    let large = "x".repeat(400_000);
-    let meanwhile = (0..12).map(|number| format!("{number} {large}"));
-    assert_eq!(away(&mut sites, true, meanwhile).await, follower);
-    tokio::time::timeout(PATIENCE, sites[follower].desk.reached.notified()).await.unwrap();
-    // A snapshot is under way to the follower: what comes now must stay.
-    let leading = leader(&sites).unwrap();
-    let before = sites[leading].log.state().last.unwrap();
+async fn compaction_keeps_the_requested_bytes_and_entries_after_an_in_flight_snapshot() {
+    let (mut nodes, follower) = with_stalled_snapshot(1).await;
+    // A snapshot is in flight, so later entries must be kept.
+    let leading = leader(&nodes).unwrap();
+    let before = nodes[leading].log.state().last.unwrap();
     for number in 0..20 {
-        propose(&sites, &format!("more {number}")).await;
+        propose(&nodes, &format!("more {number}")).await;
     }
     for _ in 0..20 {
-        sites[leading].group().trim(0).await.unwrap();
+        nodes[leading].group().compact_log(0).await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let purged = sites[leading].log.state().purged.unwrap();
+    let purged = nodes[leading].log.state().purged.unwrap();
     assert!(purged <= before, "{purged:?} {before:?}");
-    sites[follower].relink().await;
-    introduce(&sites);
-    all_equal(&sites).await;
-    // Now it may go, but for what is to be kept.
-    let weight = || sites[leading].log.weight();
+    nodes[follower].reconnect().await;
+    exchange_addresses(&nodes);
+    wait_converged(&nodes).await;
+    // Now they can be purged, down to `keep_bytes`.
+    let weight = || nodes[leading].log.weight();
     let full = weight();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while weight().entries == full.entries {
-        assert!(Instant::now() < deadline, "nothing is forgotten");
-        sites[leading].group().trim(full.bytes / 2).await.unwrap();
+        assert!(Instant::now() < deadline, "nothing is purged");
+        nodes[leading].group().compact_log(full.bytes / 2).await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(weight().bytes >= full.bytes / 2, "{:?} of {full:?}", weight());
-    close(sites).await;
+    close(nodes).await;
 }
 
-/// Has all that run forget what all replicas have, time and again.
-async fn trim_common(sites: &[Site]) {
-    for site in sites {
-        if let Some(group) = site.running() {
-            group.look_for_common();
-            group.trim_common(0).await.unwrap();
+/// Purges fully replicated entries on each running replica.
+async fn purge_common_prefix(nodes: &[TestNode]) {
+    for node in nodes {
+        if let Some(group) = node.running() {
+            group.update_common_index();
+            group.compact_common_prefix(0).await.unwrap();
         }
     }
     tokio::time::sleep(Duration::from_millis(5)).await;
 }
 
 #[tokio::test]
-async fn what_all_replicas_have_is_forgotten_and_what_one_lacks_is_kept() {
-    let mut sites = three().await;
+async fn only_fully_replicated_entries_are_purged() {
+    let mut nodes = three_nodes().await;
     for number in 0..50 {
-        propose(&sites, &number.to_string()).await;
+        propose(&nodes, &number.to_string()).await;
     }
-    let deadline = Instant::now() + PATIENCE;
-    while sites.iter().any(|site| site.log.weight().entries > 3) {
-        assert!(Instant::now() < deadline, "a follower keeps what all have");
-        trim_common(&sites).await;
+    let deadline = Instant::now() + TIMEOUT;
+    while nodes.iter().any(|node| node.log.weight().entries > 3) {
+        assert!(Instant::now() < deadline, "a follower keeps replicated entries");
+        purge_common_prefix(&nodes).await;
     }
-    let follower = (leader(&sites).unwrap() + 1) % 3;
-    sites[follower].stop().await;
+    let follower = (leader(&nodes).unwrap() + 1) % 3;
+    nodes[follower].stop().await;
     for number in 0..50 {
-        propose(&sites, &format!("more {number}")).await;
-        trim_common(&sites).await;
+        propose(&nodes, &format!("more {number}")).await;
+        purge_common_prefix(&nodes).await;
     }
-    sites[follower].relink().await;
-    introduce(&sites);
-    sites[follower].start().await;
-    all_equal(&sites).await;
-    assert_eq!(sites[follower].desk.chunks.load(Ordering::SeqCst), 0, "it needed a snapshot");
-    close(sites).await;
+    restart(&mut nodes, follower).await;
+    wait_converged(&nodes).await;
+    assert_eq!(nodes[follower].handler.chunks.load(Ordering::SeqCst), 0, "it needed a snapshot");
+    close(nodes).await;
 }
 
-/// Three replicas, one of which takes what is replicated one message at a time, whenever there is a turn. Where the leader
-/// is, and where that one is.
-async fn with_a_slow_one(turns: &Arc<Semaphore>) -> (Vec<Site>, usize, usize) {
-    let sites = three().await;
-    propose(&sites, "first").await;
-    all_equal(&sites).await;
-    let leading = leader(&sites).unwrap();
+/// Three replicas, one of which needs a permit for each append. Also returns the indexes of the leader and
+/// of that follower.
+async fn with_slow_follower(permits: &Arc<Semaphore>) -> (Vec<TestNode>, usize, usize) {
+    let nodes = three_nodes().await;
+    propose(&nodes, "first").await;
+    wait_converged(&nodes).await;
+    let leading = leader(&nodes).unwrap();
     let follower = (leading + 1) % 3;
-    let (later, mut messages) = mpsc::unbounded_channel::<Late>();
-    let (turns, group) = (turns.clone(), sites[follower].group());
+    let (later, mut messages) = mpsc::unbounded_channel::<DelayedRequest>();
+    let (permits, group) = (permits.clone(), nodes[follower].group());
     tokio::spawn(async move {
-        while let Some((request, answer)) = messages.recv().await {
-            turns.acquire().await.unwrap().forget();
-            // Whoever asked may have gone.
-            drop(answer.send(group.take(request)));
+        while let Some((request, response)) = messages.recv().await {
+            permits.acquire().await.unwrap().forget();
+            // The caller may have cancelled.
+            drop(response.send(group.handle_rpc(request)));
         }
     });
-    *sites[follower].desk.slow.lock() = Some(later);
-    (sites, leading, follower)
+    *nodes[follower].handler.slow.lock() = Some(later);
+    (nodes, leading, follower)
 }
 
 #[tokio::test]
-async fn a_log_forgets_what_a_slow_replica_has_while_it_lacks_the_rest() {
-    let turns = Arc::new(Semaphore::new(0));
-    let (sites, leading, _) = with_a_slow_one(&turns).await;
-    let purged = || sites[leading].log.state().purged.map_or(0, |at| at.index);
-    let (begun, deadline) = (purged(), Instant::now() + PATIENCE);
-    while purged() < begun + 20 {
-        assert!(Instant::now() < deadline, "nothing is forgotten behind {}", purged());
+async fn compaction_advances_with_a_slow_follower() {
+    let permits = Arc::new(Semaphore::new(0));
+    let (nodes, leading, _) = with_slow_follower(&permits).await;
+    let purged = || nodes[leading].log.state().purged.map_or(0, |at| at.index);
+    let (started, deadline) = (purged(), Instant::now() + TIMEOUT);
+    while purged() < started + 20 {
+        assert!(Instant::now() < deadline, "nothing is purged after {}", purged());
         for number in 0..10 {
-            propose(&sites, &number.to_string()).await;
+            propose(&nodes, &number.to_string()).await;
         }
-        sites[leading].group().trim(0).await.unwrap();
-        turns.add_permits(1);
+        nodes[leading].group().compact_log(0).await.unwrap();
+        permits.add_permits(1);
     }
-    turns.add_permits(Semaphore::MAX_PERMITS / 2);
-    all_equal(&sites).await;
-    close(sites).await;
+    permits.add_permits(Semaphore::MAX_PERMITS / 2);
+    wait_converged(&nodes).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn a_replica_that_is_outrun_gets_a_snapshot() {
-    let turns = Arc::new(Semaphore::new(0));
-    let (sites, _, follower) = with_a_slow_one(&turns).await;
+async fn a_follower_that_lags_too_far_gets_a_snapshot() {
+    let permits = Arc::new(Semaphore::new(0));
+    let (nodes, _, follower) = with_slow_follower(&permits).await;
     for number in 0..100 {
-        propose(&sites, &number.to_string()).await;
+        propose(&nodes, &number.to_string()).await;
     }
-    // Only who has answered just now follows slowly; who has not is taken for dead.
-    let outrun = || leader(&sites).is_some_and(|leading| sites[leading].group().outrun(0));
-    eventually("it is outrun", outrun).await;
-    turns.add_permits(Semaphore::MAX_PERMITS / 2);
-    let deadline = Instant::now() + PATIENCE;
-    while sites[follower].desk.chunks.load(Ordering::SeqCst) == 0 {
-        assert!(Instant::now() < deadline, "no snapshot comes");
-        if let Some(leading) = leader(&sites) {
-            // However much there is room for: it would get neither an entry nor a snapshot.
-            sites[leading].group().trim(u64::MAX).await.unwrap();
+    // A follower counts as slow only if it responded recently; otherwise it counts as dead.
+    let lagging =
+        || leader(&nodes).is_some_and(|leading| nodes[leading].group().drop_lagging_followers(0));
+    eventually("the follower is cut off", lagging).await;
+    permits.add_permits(Semaphore::MAX_PERMITS / 2);
+    let deadline = Instant::now() + TIMEOUT;
+    while nodes[follower].handler.chunks.load(Ordering::SeqCst) == 0 {
+        assert!(Instant::now() < deadline, "no snapshot arrived");
+        if let Some(leading) = leader(&nodes) {
+            // Must purge despite the budget, or the follower would get neither entries nor a snapshot.
+            nodes[leading].group().compact_log(u64::MAX).await.unwrap();
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    all_equal(&sites).await;
-    close(sites).await;
+    wait_converged(&nodes).await;
+    close(nodes).await;
 }

@@ -9,17 +9,17 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
-use crate::raft::lease::Held;
+use crate::raft::lease::ValidLease;
 use crate::raft::replication::confirmer::{Confirmer, Voter};
 use crate::rpc::message::LeaderTerm;
-use crate::types::{Bug, Result, planted};
+use crate::types::{Bug, Result, injected};
 
 /// How long a confirmed read waits for its index to be applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Group {
     /// Prepares a linearizable read of this replica: returns true once a majority has confirmed it as the leader, and every
-    /// commit that anybody may have seen is readable here. It shares its messages with the node's other groups and renews
+    /// commit that a client may have seen is readable here. It shares its messages with the node's other groups and renews
     /// no lease.
     ///
     /// False if the caller must use [`read_index`](Group::read_index): this replica is not an established leader, the
@@ -29,20 +29,20 @@ impl Group {
     /// As [`applied`](Group::applied).
     pub async fn confirm(&self, confirmer: &Confirmer) -> Result<bool> {
         let Some((held, others)) = self.other_voters() else { return Ok(false) };
-        self.quiescence.note_asked();
+        self.quiescence.record_request();
         // With this replica, a majority.
         let needed = others.len().div_ceil(2);
-        if !planted(Bug::StaleConfirmation) && !confirmer.confirm(others, needed).await {
+        if !injected(Bug::StaleConfirmation) && !confirmer.confirm(others, needed).await {
             return Ok(false);
         }
         self.applied(held.index, APPLY_TIMEOUT).await?;
         Ok(true)
     }
 
-    fn other_voters(&self) -> Option<(Held, Vec<Voter>)> {
+    fn other_voters(&self) -> Option<(ValidLease, Vec<Voter>)> {
         let (held, config) = {
             let metrics = self.metrics.borrow_watched();
-            let held = self.lease.if_confirmed(&metrics).filter(|_| self.runs(&metrics))?;
+            let held = self.lease.if_confirmed(&metrics).filter(|_| self.is_running(&metrics))?;
             let config = &metrics.membership_config;
             let committed = config.log_id() == metrics.committed_membership_config.log_id();
             (held, committed.then(|| config.clone())?)
@@ -63,6 +63,6 @@ impl Group {
     /// Whether this replica runs and knows of no later term.
     pub fn confirms(&self, term: u64) -> bool {
         // The term first: a replica that has stopped may have been started again with another `LogStore`.
-        self.log.highest_term() <= term && self.runs(&self.metrics.borrow_watched())
+        self.log.highest_term() <= term && self.is_running(&self.metrics.borrow_watched())
     }
 }

@@ -9,123 +9,123 @@ use crate::rpc::message::{Confirm, Confirmed, LeaderTerm};
 /// A follower's answer, and where to send it or an error.
 pub(super) type Intercepted = (Confirmed, oneshot::Sender<Result<Confirmed>>);
 
-pub(super) fn answer(desk: &Desk, asked: &Confirm) -> Answer {
-    let group = desk.group.lock().clone();
+pub(super) fn respond(handler: &TestHandler, requested: &Confirm) -> Answer {
+    let group = handler.group.lock().clone();
     let confirms = |leader: &LeaderTerm| group.as_ref().is_some_and(|it| it.confirms(leader.term));
-    let confirmed = Confirmed { groups: asked.groups.iter().map(confirms).collect() };
+    let confirmed = Confirmed { groups: requested.groups.iter().map(confirms).collect() };
     let (release, released) = oneshot::channel();
-    match &*desk.confirms.lock() {
+    match &*handler.confirms.lock() {
         Some(listener) => drop(listener.send((confirmed, release))),
         None => drop(release.send(Ok(confirmed))),
     }
     Box::pin(async move {
         match released.await {
-            Ok(answer) => answer.map(Into::into),
+            Ok(response) => response.map(Into::into),
             Err(_) => std::future::pending().await,
         }
     })
 }
 
-fn intercept(site: &Site) -> mpsc::UnboundedReceiver<Intercepted> {
-    let (listener, answers) = mpsc::unbounded_channel();
-    *site.desk.confirms.lock() = Some(listener);
-    answers
+fn intercept(node: &TestNode) -> mpsc::UnboundedReceiver<Intercepted> {
+    let (listener, responses) = mpsc::unbounded_channel();
+    *node.handler.confirms.lock() = Some(listener);
+    responses
 }
 
 /// Three replicas whose first one leads, confirms reads, and is not replaced on a busy machine.
-async fn established() -> (Vec<Site>, Confirmer) {
+async fn established() -> (Vec<TestNode>, Confirmer) {
     let timers = Timers::new(Some(Duration::from_millis(100)), Some(Duration::from_secs(10)));
     let timers = timers.unwrap();
-    let sites = three_with([timers.clone(), timers.clone(), timers]).await;
-    let (confirmer, since) = (Confirmer::new(sites[0].pool.clone(), 2 * PATIENCE), Instant::now());
-    while !sites[0].group().confirm(&confirmer).await.unwrap() {
-        assert!(since.elapsed() < PATIENCE, "no read is confirmed");
+    let nodes = three_nodes_with([timers.clone(), timers.clone(), timers]).await;
+    let (confirmer, since) = (Confirmer::new(nodes[0].pool.clone(), 2 * TIMEOUT), Instant::now());
+    while !nodes[0].group().confirm(&confirmer).await.unwrap() {
+        assert!(since.elapsed() < TIMEOUT, "no read is confirmed");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    (sites, confirmer)
+    (nodes, confirmer)
 }
 
 #[tokio::test]
-async fn one_silent_follower_delays_no_read() {
-    let (sites, confirmer) = established().await;
-    let (group, _silent) = (sites[0].group(), intercept(&sites[2]));
+async fn one_unresponsive_follower_delays_no_read() {
+    let (nodes, confirmer) = established().await;
+    let (group, _silent) = (nodes[0].group(), intercept(&nodes[2]));
     for _ in 0..3 {
-        propose(&sites, "write").await;
-        assert!(tokio::time::timeout(PATIENCE, group.confirm(&confirmer)).await.unwrap().unwrap());
+        propose(&nodes, "write").await;
+        assert!(tokio::time::timeout(TIMEOUT, group.confirm(&confirmer)).await.unwrap().unwrap());
     }
-    assert!(!sites[1].group().confirm(&confirmer).await.unwrap(), "a follower");
-    close(sites).await;
+    assert!(!nodes[1].group().confirm(&confirmer).await.unwrap(), "a follower");
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn either_follower_may_fall_silent_after_it_was_the_fastest() {
+async fn reads_succeed_when_the_fastest_follower_stops_responding() {
     for silent in [1, 2] {
-        let (sites, confirmer) = established().await;
-        let group = sites[0].group();
+        let (nodes, confirmer) = established().await;
+        let group = nodes[0].group();
         for _ in 0..10 {
             assert!(group.confirm(&confirmer).await.unwrap());
         }
-        let _silent = intercept(&sites[silent]);
+        let _silent = intercept(&nodes[silent]);
         for _ in 0..3 {
             assert!(
-                tokio::time::timeout(PATIENCE, group.confirm(&confirmer)).await.unwrap().unwrap()
+                tokio::time::timeout(TIMEOUT, group.confirm(&confirmer)).await.unwrap().unwrap()
             );
         }
-        close(sites).await;
+        close(nodes).await;
     }
 }
 
 #[tokio::test]
 async fn a_read_does_not_use_a_request_that_was_sent_before_it_arrived() {
-    let (mut sites, _) = established().await;
+    let (mut nodes, _) = established().await;
     // It knows no round-trip times, so it asks all voters at the first poll.
-    let confirmer = Confirmer::new(sites[0].pool.clone(), 2 * PATIENCE);
-    sites[2].stop().await;
-    let (group, mut answers) = (sites[0].group(), intercept(&sites[1]));
+    let confirmer = Confirmer::new(nodes[0].pool.clone(), 2 * TIMEOUT);
+    nodes[2].stop().await;
+    let (group, mut responses) = (nodes[0].group(), intercept(&nodes[1]));
     let mut early = group.confirm(&confirmer).boxed();
     assert!((&mut early).now_or_never().is_none());
-    let (confirmed, release) = answers.recv().await.unwrap();
+    let (confirmed, release) = responses.recv().await.unwrap();
     let mut late = [(); 2].map(|()| group.confirm(&confirmer).boxed());
     late.iter_mut().for_each(|read| assert!(read.now_or_never().is_none()));
     release.send(Ok(confirmed)).unwrap();
     assert!(early.await.unwrap());
-    let (confirmed, release) = answers.recv().await.unwrap();
+    let (confirmed, release) = responses.recv().await.unwrap();
     assert_eq!(confirmed.groups, [true], "the reads of a group share one entry");
     release.send(Ok(Confirmed { groups: vec![false] })).unwrap();
     for read in late {
         assert!(!read.await.unwrap());
     }
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
 async fn a_follower_refuses_an_earlier_term_from_the_moment_it_starts() {
-    let (mut sites, _) = established().await;
-    let (follower, term) = (sites[1].group(), sites[0].group().leads_in().unwrap());
+    let (mut nodes, _) = established().await;
+    let (follower, term) = (nodes[1].group(), nodes[0].group().leads_in().unwrap());
     assert!(follower.confirms(term) && !follower.confirms(term - 1));
-    let vote = sites[1].log.state().vote.unwrap();
-    sites[1].stop().await;
+    let vote = nodes[1].log.state().vote.unwrap();
+    nodes[1].stop().await;
     assert!(!follower.confirms(term), "it has stopped");
-    let mut restarted = Site::new(2).await;
+    let mut restarted = TestNode::new(2).await;
     let log = MemoryLog::default();
     log.save_vote(vote);
     restarted.start_on(LogStore::memory(log)).await;
     assert!(restarted.group().confirms(term) && !restarted.group().confirms(term - 1));
     restarted.stop().await;
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
 async fn a_peer_of_an_older_version_is_not_asked_for_every_read() {
-    let (mut sites, confirmer) = established().await;
-    sites[2].stop().await;
-    let (group, mut answers) = (sites[0].group(), intercept(&sites[1]));
+    let (mut nodes, confirmer) = established().await;
+    nodes[2].stop().await;
+    let (group, mut responses) = (nodes[0].group(), intercept(&nodes[1]));
     let refuse = async {
-        let (_, release) = answers.recv().await.unwrap();
+        let (_, release) = responses.recv().await.unwrap();
         release.send(Err(Error::new(Kind::Unsupported, "unknown request"))).unwrap();
     };
     assert!(!tokio::join!(group.confirm(&confirmer), refuse).0.unwrap());
     assert!(!group.confirm(&confirmer).await.unwrap());
-    assert!(answers.is_empty());
-    close(sites).await;
+    assert!(responses.is_empty());
+    close(nodes).await;
 }

@@ -2,73 +2,71 @@
 
 use super::*;
 
-/// The leader, the follower that it asks first, and the spare one.
-fn roles(sites: &[Site]) -> [&Site; 3] {
-    let leader = leader(sites).unwrap();
-    let heirs = sites[leader].group().heirs();
-    let at = |heir: &ReplicaId| sites.iter().find(|site| site.replica == *heir).unwrap();
-    [&sites[leader], at(&heirs[0]), at(&heirs[1])]
+/// The leader, the preferred follower and the deferred follower.
+fn roles(nodes: &[TestNode]) -> [&TestNode; 3] {
+    let leader = leader(nodes).unwrap();
+    let successors = nodes[leader].group().successors();
+    let at = |successor: &ReplicaId| nodes.iter().find(|node| node.replica == *successor).unwrap();
+    [&nodes[leader], at(&successors[0]), at(&successors[1])]
 }
 
 #[tokio::test]
-async fn the_spare_follower_gets_many_entries_at_a_time() {
-    let sites = three().await;
-    let [leader, first, spare] = roles(&sites);
-    propose(&sites, "the first").await;
-    all_equal(&sites).await;
-    let appends = || [first, spare].map(|site| site.desk.appends.load(Ordering::SeqCst));
+async fn the_deferred_follower_gets_entries_in_batches() {
+    let nodes = three_nodes().await;
+    let [leader, first, second] = roles(&nodes);
+    propose(&nodes, "the first").await;
+    wait_converged(&nodes).await;
+    let appends = || [first, second].map(|node| node.handler.appends.load(Ordering::SeqCst));
     let before = appends();
     for number in 0..300 {
-        propose(&sites, &format!("payload {number}")).await;
+        propose(&nodes, &format!("payload {number}")).await;
     }
     let after = appends();
-    let [first, spared] = [after[0] - before[0], after[1] - before[1]];
+    let [first, deferred] = [after[0] - before[0], after[1] - before[1]];
     assert!(first >= 300, "{first}: each write waits for this one");
-    assert!(spared <= first / 3, "{spared} and {first}");
-    all_equal(&sites).await;
+    assert!(deferred <= first / 3, "{deferred} and {first}");
+    wait_converged(&nodes).await;
     assert!(leader.group().leads());
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn no_follower_is_spare_while_the_first_one_lacks_anything() {
-    let mut sites = three().await;
-    propose(&sites, "before").await;
-    all_equal(&sites).await;
-    let [leader, first, spare] = roles(&sites).map(|site| site.replica);
-    let group = sites.iter().find(|site| site.replica == leader).unwrap().group();
-    let spared = |replica: ReplicaId| group.progress.is_spare(replica.0);
-    group.progress.note_latency(first.0, Duration::ZERO);
-    eventually("the first has all", || spared(spare)).await;
-    assert!(!spared(first));
-    let gone = sites.iter().position(|site| site.replica == first).unwrap();
-    sites[gone].stop().await;
+async fn nothing_is_deferred_while_the_preferred_follower_lags() {
+    let mut nodes = three_nodes().await;
+    propose(&nodes, "before").await;
+    wait_converged(&nodes).await;
+    let [leader, first, second] = roles(&nodes).map(|node| node.replica);
+    let group = nodes.iter().find(|node| node.replica == leader).unwrap().group();
+    let deferred = |replica: ReplicaId| group.progress.can_defer(replica.0);
+    group.progress.record_latency(first.0, Duration::ZERO);
+    eventually("replication is deferred", || deferred(second)).await;
+    assert!(!deferred(first));
+    let gone = nodes.iter().position(|node| node.replica == first).unwrap();
+    nodes[gone].stop().await;
     for number in 0..5 {
-        propose(&sites, &format!("without {number}")).await;
-        eventually("the other one is asked at once", || !spared(spare)).await;
+        propose(&nodes, &format!("without {number}")).await;
+        eventually("replication is immediate", || !deferred(second)).await;
     }
-    sites[gone].relink().await;
-    introduce(&sites);
-    sites[gone].start().await;
-    // Whatever the restart has cost, the first one is not slower.
-    (0..8).for_each(|_| group.progress.note_latency(spare.0, Duration::from_secs(30)));
-    eventually("it has all again", || spared(spare)).await;
-    all_equal(&sites).await;
-    close(sites).await;
+    restart(&mut nodes, gone).await;
+    // Keeps the preferred follower the faster one despite its restart.
+    (0..8).for_each(|_| group.progress.record_latency(second.0, Duration::from_secs(30)));
+    eventually("deferral resumes", || deferred(second)).await;
+    wait_converged(&nodes).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
 async fn nothing_is_deferred_to_a_follower_that_is_faster_than_the_preferred_one() {
-    let sites = three().await;
-    propose(&sites, "before").await;
-    all_equal(&sites).await;
-    let [leader, first, spare] = roles(&sites);
+    let nodes = three_nodes().await;
+    propose(&nodes, "before").await;
+    wait_converged(&nodes).await;
+    let [leader, first, second] = roles(&nodes);
     let progress = leader.group().progress.clone();
-    (0..8).for_each(|_| progress.note_latency(spare.replica.0, Duration::from_secs(30)));
-    eventually("the first has all", || progress.is_spare(spare.replica.0)).await;
-    (0..8).for_each(|_| progress.note_latency(first.replica.0, Duration::from_secs(60)));
-    assert!(!progress.is_spare(spare.replica.0));
-    propose(&sites, "after").await;
-    eventually("a fast append ends that", || progress.is_spare(spare.replica.0)).await;
-    close(sites).await;
+    (0..8).for_each(|_| progress.record_latency(second.replica.0, Duration::from_secs(30)));
+    eventually("replication is deferred", || progress.can_defer(second.replica.0)).await;
+    (0..8).for_each(|_| progress.record_latency(first.replica.0, Duration::from_secs(60)));
+    assert!(!progress.can_defer(second.replica.0));
+    propose(&nodes, "after").await;
+    eventually("deferral resumes", || progress.can_defer(second.replica.0)).await;
+    close(nodes).await;
 }

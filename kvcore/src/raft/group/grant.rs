@@ -1,8 +1,8 @@
 //! Grants read leases to followers.
 //!
-//! A grant ends before the leader's own lease, so only the leader could bring about an election during it. Whatever it does
-//! to that end first ends its own lease, and then looks at the grants or the vote hold. A grant is made in the opposite
-//! order, so one of the two sees the other.
+//! A grant ends before the leader's own lease, so only the leader could cause an election during it. To do so it
+//! first ends its own lease, and then checks the grants or the vote hold. Granting uses the opposite order, so at
+//! least one of two concurrent operations observes the other.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ impl Group {
         &self.inbox.read_lease
     }
 
-    /// Grants a read lease, without its elapsed time. `waits` gets the delays of writes.
+    /// Grants a read lease; the caller fills in `elapsed_us`. `waits` records how long leases delay writes.
     ///
     /// # Errors
     /// `Unavailable` if this replica has no leader lease, the membership is changing, or the follower is slow or no voter.
@@ -36,10 +36,10 @@ impl Group {
         let last = || self.log.state().last.map_or(0, |last| last.index);
         let (term, longest) =
             (self.leads_in().ok_or_else(|| self.not_leader())?, self.lease.longest_grant());
-        self.quiescence.note_asked();
+        self.quiescence.record_request();
         let renewal = self.grants.is_holder(holder);
         if !renewal {
-            self.tell_all();
+            self.announce_all();
         }
         if self.grantable(term, holder).is_none_or(|(_, left)| left < longest * 2 / 3) {
             self.read_index().await?;
@@ -53,7 +53,7 @@ impl Group {
         let (_, left) = self.grantable(term, holder).ok_or_else(no_lease)?;
         if !renewal {
             // Ends a pause of deferred replication.
-            self.tell(last() + 1);
+            self.announce_commit(last() + 1);
         }
         let duration_us = left.min(longest).as_micros() as u32;
         Ok(message::ReadLease { term, index: last(), duration_us, elapsed_us: 0 })
@@ -69,7 +69,7 @@ impl Group {
         let metrics = self.metrics.borrow_watched();
         let config = &metrics.membership_config;
         let [voters] = config.membership().get_joint_config().as_slice() else { return None };
-        let allowed = self.runs(&metrics)
+        let allowed = self.is_running(&metrics)
             && metrics.current_term == term
             && config.log_id() == metrics.committed_membership_config.log_id()
             && voters.contains(&metrics.id)

@@ -8,14 +8,14 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use super::Group;
-use crate::raft::replication::quiescence::Clock;
+use crate::raft::replication::quiescence::TimerState;
 use crate::raft::types::{
     LeaderId, LogId, Vote, position_from_wire, position_to_wire, vote_to_wire,
 };
 use crate::rpc::message;
 use crate::types::{GroupId, NodeId, ReplicaId};
 
-/// A group in which nothing happens, as its leader knows it.
+/// The leader's view of an idle group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Idle {
     leader: LeaderId,
@@ -24,12 +24,12 @@ pub struct Idle {
 }
 
 impl Idle {
-    /// The other replicas, and where they are.
+    /// The other replicas and their nodes.
     pub fn others(&self) -> &[(ReplicaId, NodeId)] {
         &self.others
     }
 
-    /// What one of them is asked to agree to.
+    /// The request for follower `to` to quiesce.
     pub fn ask(&self, group: GroupId, to: ReplicaId) -> message::QuietGroup {
         message::QuietGroup {
             group: group.number(),
@@ -45,23 +45,23 @@ impl Idle {
 }
 
 impl Group {
-    /// What is to be agreed on for the group to be quiet, if this replica leads it and nothing happens: nothing was asked
-    /// of it since the last call, all have the whole log, and nobody is about to come or go. If that is not so a leader's
-    /// clock goes on, and so does that of one who followed quietly before it was elected.
+    /// `Some` if this replica leads an idle group: no request since the last call, all replicas have the whole
+    /// log, and no membership change is pending. Wakes a quiescent leader that is not idle, and a quiescent
+    /// follower that has been elected.
     pub fn idle(&self) -> Option<Idle> {
-        let asked = self.quiescence.asked.swap(false, Ordering::SeqCst);
-        let idle = if asked { None } else { self.all_is_done() };
-        self.quiescence.wake(|clock| match clock {
-            Clock::Leads => idle.is_none(),
-            Clock::Follows(_) => self.leads(),
-            Clock::Runs => false,
+        let active = self.quiescence.had_request.swap(false, Ordering::SeqCst);
+        let idle = if active { None } else { self.idle_state() };
+        self.quiescence.wake(|timer_state| match timer_state {
+            TimerState::QuiescentLeader => idle.is_none(),
+            TimerState::QuiescentFollower(_) => self.leads(),
+            TimerState::Running => false,
         });
         idle
     }
 
-    fn all_is_done(&self) -> Option<Idle> {
+    fn idle_state(&self) -> Option<Idle> {
         let metrics = self.metrics.borrow_watched();
-        if !self.runs(&metrics) || !metrics.state.is_leader() {
+        if !self.is_running(&metrics) || !metrics.state.is_leader() {
             return None;
         }
         let (members, last) = (&metrics.membership_config, metrics.last_applied?);
@@ -72,37 +72,37 @@ impl Group {
         let applied = metrics.last_log_index == Some(last.index)
             && metrics.cluster_committed == Some(last)
             && last.leader_id.term == metrics.current_term;
-        if !settled || !applied || self.lease.has_said_farewell(metrics.current_term) {
+        if !settled || !applied || self.lease.is_transferring(metrics.current_term) {
             return None;
         }
         let replication = metrics.replication.as_ref()?;
         let others = membership.nodes().filter(|(id, _)| **id != metrics.id);
-        let others = others.map(|(id, home)| {
+        let others = others.map(|(id, location)| {
             let has_all = replication.get(id)?.as_ref() == Some(&last);
-            has_all.then_some((ReplicaId(*id), home.node))
+            has_all.then_some((ReplicaId(*id), location.node))
         });
         let leader = LeaderId { term: metrics.current_term, voted_for: metrics.id };
         Some(Idle { leader, last, others: others.collect::<Option<_>>()? })
     }
 
-    /// Has the clock of this leader stand still: all others have agreed to what they were asked then.
-    pub fn quiesce(&self, idle: &Idle, asked: Instant) {
-        self.quiescence.stop_clock(Clock::Leads, idle.vote(), asked);
-        if self.leads_in() != Some(idle.leader.term) || self.quiescence.asked.load(Ordering::SeqCst)
+    /// Stops this leader's timers, after all followers accepted the requests that were sent at `sent`.
+    pub fn quiesce(&self, idle: &Idle, sent: Instant) {
+        self.quiescence.stop_timers(TimerState::QuiescentLeader, idle.vote(), sent);
+        if self.leads_in() != Some(idle.leader.term)
+            || self.quiescence.had_request.load(Ordering::SeqCst)
         {
             self.quiescence.wake(|_| true);
         }
     }
 
-    /// Agrees to hear of the leader from now on instead of hearing from it, if this replica follows it and has applied
-    /// all that there is.
-    pub fn follow_quietly(&self, quiet: &message::QuietGroup) -> bool {
-        let (Some(leader), Some(last)) = (&quiet.leader, &quiet.last) else { return false };
+    /// Quiesces this replica if it follows that leader and has applied the whole log. Returns whether it did.
+    pub fn quiesce_follower(&self, request: &message::QuietGroup) -> bool {
+        let (Some(leader), Some(last)) = (&request.leader, &request.last) else { return false };
         let (leader, last) =
             (LeaderId { term: leader.term, voted_for: leader.replica }, position_from_wire(last));
         {
             let metrics = self.metrics.borrow_watched();
-            let follows = self.runs(&metrics)
+            let follows = self.is_running(&metrics)
                 && metrics.state == ServerState::Follower
                 && metrics.current_term == leader.term
                 && metrics.current_leader == Some(leader.voted_for);
@@ -114,18 +114,18 @@ impl Group {
             }
         }
         let (vote, now) = (Vote { leader_id: leader, committed: true }, Instant::now());
-        self.quiescence.stop_clock(Clock::Follows(now), vote, now);
+        self.quiescence.stop_timers(TimerState::QuiescentFollower(now), vote, now);
         true
     }
 
-    /// When the clock of this follower is to go on unless it hears of its leader before, if it stands still.
-    pub fn waits_until(&self) -> Option<Instant> {
-        self.quiescence.waits_until()
+    /// When this quiescent follower must be woken, unless a node heartbeat arrives first.
+    pub fn wake_deadline(&self) -> Option<Instant> {
+        self.quiescence.wake_deadline()
     }
 
     /// Whether the replica's timers are stopped.
     pub fn is_quiescent(&self) -> bool {
-        self.quiescence.is_quiet()
+        self.quiescence.is_quiescent()
     }
 
     /// The time that the replica has spent applying entries, without waits.
@@ -133,7 +133,7 @@ impl Group {
         Duration::from_nanos(self.apply_nanos.load(Ordering::Relaxed))
     }
 
-    /// Has the replica's clock go on.
+    /// Resumes the replica's timers.
     pub fn wake(&self) {
         self.quiescence.wake(|_| true);
     }

@@ -3,7 +3,7 @@
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
-use crate::raft::replication::deferred::after;
+use crate::raft::replication::progress::successors;
 use crate::types::{ReplicaId, Result};
 
 impl Group {
@@ -13,35 +13,34 @@ impl Group {
         self.health().running && self.progress.has_appended()
     }
 
-    /// Starts a leadership transfer to another voter. Whether it did shows in
-    /// [`leader`](Group::leader).
+    /// Starts a leadership transfer to another voter. [`leader`](Group::leader) shows the outcome.
     ///
     /// # Errors
     /// `Internal` if the replica has stopped.
-    pub async fn hand_over(&self, to: ReplicaId) -> Result<()> {
-        self.quiescence.note_asked();
+    pub async fn transfer_leadership(&self, to: ReplicaId) -> Result<()> {
+        self.quiescence.record_request();
         self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| self.stopped(fatal))?;
-        // It leads once it has all of the log, to which nothing more is added here.
-        self.tell_all();
+        // The target needs the whole log, and no further append would flush deferred entries.
+        self.announce_all();
         Ok(())
     }
 
-    /// The candidates after a failure of the leader: the other voters, the one that most likely has all of the log first.
-    pub fn heirs(&self) -> Vec<ReplicaId> {
+    /// The failover candidates: the other voters, most likely up to date first.
+    pub fn successors(&self) -> Vec<ReplicaId> {
         let metrics = self.metrics.borrow_watched();
         let voters = metrics.membership_config.membership().voter_ids().collect();
         let leader = metrics.current_leader.unwrap_or_default();
-        after(leader, &voters).map(ReplicaId).collect()
+        successors(leader, &voters).map(ReplicaId).collect()
     }
 
-    /// Asks the others to elect this replica, if they do not hear from the leader either.
+    /// Starts an election with a pre-vote, which succeeds only if the voters have also lost the leader.
     ///
     /// # Errors
     /// `Internal` if the replica has stopped.
     pub async fn campaign(&self) -> Result<()> {
-        let asked = self.raft.trigger().elect(true).await;
+        let requested = self.raft.trigger().elect(true).await;
         // It may be quiescent, and needs its timers if it is elected.
         self.wake();
-        asked.map_err(|fatal| self.stopped(fatal))
+        requested.map_err(|fatal| self.stopped(fatal))
     }
 }

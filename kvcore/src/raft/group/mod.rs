@@ -34,7 +34,7 @@ use tokio::sync::watch;
 use super::blocking::blocking;
 use super::config::config;
 use super::grants::Grants;
-use super::group_lock::Ended;
+use super::group_lock::LockReleased;
 use super::lease::Lease;
 use super::read_lease::ReadLease;
 use super::replication::inbox::Inbox;
@@ -48,7 +48,7 @@ use super::storage::generation::Generation;
 use super::storage::log_store::LogStore;
 use super::storage::offline::INITIAL;
 use super::storage::state_machine::{Apply, Parts, Raft, StateMachine};
-use super::types::{Consensus, Home, Payload, Reply};
+use super::types::{Consensus, Location, Payload, Reply};
 use super::vote_hold::{MAX_GRANT, VoteHold};
 use crate::engine::Engine;
 use crate::rpc::message::request;
@@ -57,36 +57,35 @@ use crate::types::config::Timers;
 use crate::types::{Error, GroupId, Kind, NodeId, ReplicaId, Result};
 use crate::wal::Tag;
 
-/// What writing came to, as openraft says it.
-pub(super) type Written =
+pub(super) type WriteResult =
     Result<ClientWriteResponse<Consensus>, RaftError<Consensus, ClientWriteError<Consensus>>>;
 
-/// How many entries a replica may be behind and still be said to follow closely. Some get them many at a time.
-pub(super) const LAG: u64 = 500;
-/// How long stopping waits for what was agreed on to be applied, and for the disk.
-const DRAIN: Duration = Duration::from_secs(10);
-/// How long starting waits for what was agreed on to be applied again.
-const REPLAY: Duration = Duration::from_secs(30);
+/// The largest lag, in entries, of a replica that counts as caught up. Allows for deferred replication.
+pub(super) const MAX_LAG: u64 = 500;
+/// How long shutdown waits for committed entries to be applied, and for the disk.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long startup waits for committed entries to be replayed.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a group is started with.
+/// Options for [`Group::start`].
 pub struct GroupOptions {
-    /// Whose membership this is.
+    /// The group and replica ids.
     pub tag: Tag,
     /// The log.
     pub log: LogStore,
-    /// Where the state is kept.
+    /// The storage engine.
     pub engine: Arc<dyn Engine>,
-    /// What entries do.
+    /// The state machine.
     pub apply: Box<dyn Apply>,
-    /// How the others are reached.
+    /// Connections to the other nodes.
     pub pool: Pool,
-    /// Where snapshots stand between two replicas.
+    /// The snapshot staging area.
     pub staging: Staging,
     /// Heartbeats and elections.
     pub timers: Timers,
 }
 
-/// A running replica's membership in its group. Cheap to clone, usable from any task.
+/// A handle to a running replica. Cheap to clone, usable from any task.
 #[derive(Clone)]
 pub struct Group {
     pub(super) tag: Tag,
@@ -102,32 +101,32 @@ pub struct Group {
     batches: Generation,
     grants: Grants,
     stop: Arc<watch::Sender<bool>>,
-    ended: Ended,
+    released: LockReleased,
     apply_nanos: Arc<std::sync::atomic::AtomicU64>,
     pub(super) lease: Lease,
     pub(super) quiescence: Arc<Quiescence>,
 }
 
-/// How a replica is doing.
+/// The health of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Whether it runs: a failed disk or a defect stops a replica for good.
+    /// Whether it is running. A disk failure or a bug stops a replica permanently.
     pub running: bool,
     /// Whether it has applied all that it knows to be committed.
     pub caught_up: bool,
 }
 
 impl Group {
-    /// Starts the replica on what its log and its state hold.
+    /// Starts the replica from its log and stored state.
     ///
     /// # Errors
-    /// `Unavailable` while the replica that was here before is still at work; `Corruption`, `StorageFull`
-    /// or `Internal` from log and engine.
+    /// `Unavailable` while the previous replica holds the group lock; `Corruption`, `StorageFull` or
+    /// `Internal` from the log or the engine.
     pub async fn start(options: GroupOptions) -> Result<Group> {
         let GroupOptions { tag, log, engine, apply, pool, staging, timers } = options;
         let (stop, stopped) = watch::channel(false);
         let (fault, pins, progress) = (log.fault(), Pins::default(), Progress::new(&timers));
-        let (generation, lease) = (Generation::default(), Lease::of(&timers));
+        let (generation, lease) = (Generation::default(), Lease::new(&timers));
         let parts = Parts {
             log: log.clone(),
             tag,
@@ -139,18 +138,18 @@ impl Group {
             lease: lease.clone(),
             stop: stopped,
         };
-        // An installation that was interrupted is finished here, which takes its time.
-        let (machine, ended) = blocking(move || StateMachine::open(parts)).await?;
+        // May be slow: it completes an interrupted snapshot install.
+        let (machine, released) = blocking(move || StateMachine::open(parts)).await?;
         machine.check_continues(&log)?;
         let (apply_nanos, batches) = (machine.busy.clone(), machine.batches.clone());
         if machine.position().map(|at| at.index) > log.state().last.map(|at| at.index) {
-            // What the others agreed on was applied before it was in the log here, and the log failed. It
-            // is told to go on behind the state, which must not fall back then.
+            // Committed entries were applied before the local log synced them, and the log then failed. It
+            // will resume after the applied index, so the state must be durable first.
             let engine = engine.clone();
             blocking(move || engine.flush()).await?;
         }
         let other = |leader| leader != tag.replica.0;
-        let vote = log.vote()?.inspect(|vote| log.note_vote(vote));
+        let vote = log.vote()?.inspect(|vote| log.record_vote(vote));
         let promised = vote.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
         let vote_hold = VoteHold::new(&timers, promised.is_some());
         // It may have led a moment ago, even if it has seen a later term since.
@@ -173,27 +172,27 @@ impl Group {
             vote_hold: vote_hold.clone(),
         };
         let config = config(tag, &timers)?;
-        let mut starting = std::pin::pin!(begin(tag, config, network, log.clone(), machine));
-        let started = match tokio::time::timeout(REPLAY, &mut starting).await {
+        let mut starting = std::pin::pin!(start_core(tag, config, network, log.clone(), machine));
+        let started = match tokio::time::timeout(REPLAY_TIMEOUT, &mut starting).await {
             Ok(started) => started,
-            // The state takes nothing now, a full disk perhaps. Others are to be started meanwhile.
+            // The engine rejects writes, perhaps on a full disk. Do not block the startup of other groups.
             Err(_) => {
                 stop.send_replace(true);
                 starting.await
             }
         };
         let raft = started.map_err(|error| {
-            let kind = fault.damage().map_or(Kind::Internal, |damage| damage.kind());
+            let kind = fault.corruption().map_or(Kind::Internal, |corruption| corruption.kind());
             let failed = Error::new(kind, "replica cannot be started from its stored state")
                 .with("group", tag.group)
                 .with("replica", tag.replica)
                 .because(error);
             if fault.unreadable().is_some() { failed.unreadable() } else { failed }
         })?;
-        // It took long, and has come to its end all the same: from now on it waits for the state again.
+        // Startup may have succeeded despite the timeout, so withdraw the stop request.
         stop.send_replace(false);
         let metrics = raft.metrics();
-        progress.of(metrics.clone());
+        progress.set_metrics(metrics.clone());
         let quiescence = Quiescence::new(tag.replica, raft.clone(), &timers, promised);
         let inbox = Arc::new(Inbox {
             tag,
@@ -221,46 +220,46 @@ impl Group {
             batches,
             grants,
             stop,
-            ended,
+            released,
             apply_nanos,
             lease,
             quiescence,
         };
-        // Nobody else can be leading: no need to wait for a timer to say so.
+        // A sole voter need not wait for the election timeout.
         if group.voters().voters == BTreeSet::from([tag.replica]) {
             group.raft.trigger().elect(false).await.map_err(|fatal| group.stopped(fatal))?;
         }
         Ok(group)
     }
 
-    /// Whose membership this is.
+    /// The group and replica ids.
     pub fn tag(&self) -> Tag {
         self.tag
     }
 
-    /// Makes this replica the only member of a new group. Does nothing if the group exists.
+    /// Bootstraps a group with this replica as its only member, unless the group exists.
     ///
     /// # Errors
     /// `Internal` if the replica has stopped.
-    pub async fn found(&self, node: NodeId) -> Result<()> {
+    pub async fn bootstrap(&self, node: NodeId) -> Result<()> {
         if !self.log.is_empty() {
             return Ok(());
         }
-        let members = BTreeMap::from([(self.tag.replica.0, Home { node })]);
+        let members = BTreeMap::from([(self.tag.replica.0, Location { node })]);
         match self.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(_)) => Ok(()),
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(fatal)),
         }
     }
 
-    /// What `look` sees in the engine of the group's state, if that was whole all the while.
+    /// Runs `read` on the group's stored state, and checks that no snapshot install overlapped it.
     ///
     /// # Errors
-    /// `Unavailable` while a snapshot becomes the state; else as `look`.
-    pub fn look<T>(&self, look: impl FnOnce() -> Result<T>) -> Result<T> {
-        let before = self.generation.whole();
-        let seen = look()?;
-        if before.is_none() || self.generation.whole() != before {
+    /// `Unavailable` during a snapshot install; otherwise the error of `read`.
+    pub fn read_state<T>(&self, read: impl FnOnce() -> Result<T>) -> Result<T> {
+        let before = self.generation.stable();
+        let seen = read()?;
+        if before.is_none() || self.generation.stable() != before {
             return Err(Error::new(Kind::Unavailable, "a snapshot is being installed")
                 .with("group", self.tag.group));
         }
@@ -270,16 +269,16 @@ impl Group {
     /// The result of several reads, if the state did not change during them.
     ///
     /// # Errors
-    /// As [`look`](Group::look).
+    /// As [`read_state`](Group::read_state).
     pub(crate) fn unless_changed<T>(
         &self,
         read: impl FnOnce() -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        let Some(before) = self.batches.whole() else { return Ok(None) };
-        Ok(self.look(read)?.filter(|_| self.batches.whole() == Some(before)))
+        let Some(before) = self.batches.stable() else { return Ok(None) };
+        Ok(self.read_state(read)?.filter(|_| self.batches.stable() == Some(before)))
     }
 
-    /// Gets a payload into the log of a majority and applied here.
+    /// Commits a payload and waits until it is applied locally.
     ///
     /// # Errors
     /// `Unavailable` if this replica does not lead: nothing was proposed. `Timeout` if it stopped
@@ -306,14 +305,14 @@ impl Group {
         }
     }
 
-    /// Has the leader here write something. openraft refuses that to one whom no majority has confirmed for a while, as in
-    /// a quiet group, or who was only just elected. Nothing is written then: it is confirmed, and writes. Where that does not
-    /// come at once, as when another one leads by now, it may never come, and others wait behind this.
-    pub(super) async fn write<W>(&self, write: impl Fn(Raft) -> W) -> Written
+    /// Runs a write on the leader. openraft rejects it without appending if no quorum has confirmed the leader
+    /// recently, as in a quiescent group or just after an election. It is then retried after a ReadIndex, which
+    /// has a timeout: on a deposed leader it might never finish, and would block later writes.
+    pub(super) async fn write<W>(&self, write: impl Fn(Raft) -> W) -> WriteResult
     where
-        W: Future<Output = Written> + Send + 'static,
+        W: Future<Output = WriteResult> + Send + 'static,
     {
-        self.quiescence.note_asked();
+        self.quiescence.record_request();
         match write(self.raft.clone()).await {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
                 if refusal.reason == ForwardReason::LeaseExpired
@@ -330,8 +329,8 @@ impl Group {
     pub fn leader(&self) -> Option<(ReplicaId, NodeId)> {
         let metrics = self.metrics.borrow_watched();
         let id = metrics.current_leader.filter(|_| self.is_of_latest_term(&metrics))?;
-        let home = metrics.membership_config.membership().get_node(&id)?;
-        Some((ReplicaId(id), home.node))
+        let location = metrics.membership_config.membership().get_node(&id)?;
+        Some((ReplicaId(id), location.node))
     }
 
     /// Whether this replica leads, as far as it knows.
@@ -349,65 +348,62 @@ impl Group {
     /// Whether the metrics show the latest term known here. openraft publishes none after it has stopped, or while it
     /// syncs a vote, which on a stalled disk does not end.
     fn is_of_latest_term(&self, metrics: &RaftMetrics<Consensus>) -> bool {
-        self.runs(metrics) && self.log.highest_term() <= metrics.current_term
+        self.is_running(metrics) && self.log.highest_term() <= metrics.current_term
     }
 
-    /// Whether the replica is at work. Of a core that has panicked openraft publishes nothing.
-    pub(super) fn runs(&self, metrics: &RaftMetrics<Consensus>) -> bool {
-        metrics.running_state.is_ok() && !self.ended.is_over()
+    /// Whether the replica is running. The metrics alone do not show a panic of the openraft core.
+    pub(super) fn is_running(&self, metrics: &RaftMetrics<Consensus>) -> bool {
+        metrics.running_state.is_ok() && !self.released.is_released()
     }
 
-    /// Whether this replica has a vote in the group, as far as it knows itself: it has got all that was there
-    /// before it came.
+    /// Whether this replica is a voter in its own membership, which implies that it finished its initial catch-up.
     pub fn votes(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        self.runs(&metrics) && membership.voter_ids().any(|id| id == self.tag.replica.0)
+        self.is_running(&metrics) && membership.voter_ids().any(|id| id == self.tag.replica.0)
     }
 
-    /// How the replica is doing.
+    /// The replica's health.
     pub fn health(&self) -> Health {
         let metrics = self.metrics.borrow_watched();
         Health {
-            running: self.runs(&metrics),
+            running: self.is_running(&metrics),
             caught_up: metrics.last_applied >= metrics.local_committed
                 && metrics.last_applied >= metrics.cluster_committed,
         }
     }
 
-    /// Whether the leader here knows that replica to have nearly all of the log, and to have answered
-    /// just now. One that has never answered does not follow, however short the log is: it may not
-    /// even be running.
-    pub fn follows_closely(&self, replica: ReplicaId) -> bool {
+    /// On a leader, whether `replica` has nearly the whole log and responded recently. False if it has never
+    /// responded, however short the log: it may not be running.
+    pub fn is_caught_up(&self, replica: ReplicaId) -> bool {
         use openraft::Instant;
         let metrics = self.metrics.borrow_watched();
         let Some(replication) = &metrics.replication else { return false };
         let Some(Some(matched)) = replication.get(&replica.0) else { return false };
-        let answered = metrics.heartbeat.as_ref().and_then(|all| all.get(&replica.0)?.as_ref());
+        let responded = metrics.heartbeat.as_ref().and_then(|all| all.get(&replica.0)?.as_ref());
         let window = self.progress.liveness_window();
-        let answers = answered.is_some_and(|answered| answered.elapsed() <= window)
-            || self.quiescence.agreed_within(window);
-        answers && matched.index + LAG >= metrics.last_log_index.unwrap_or(0)
+        let is_live = responded.is_some_and(|responded| responded.elapsed() <= window)
+            || self.quiescence.acked_within(window);
+        is_live && matched.index + MAX_LAG >= metrics.last_log_index.unwrap_or(0)
     }
 
-    /// Has this leader tell all others without delay that the log is committed up to there, once it is: somebody waits
-    /// for that where they are.
-    pub fn tell(&self, index: u64) {
-        self.progress.want(index);
+    /// Makes this leader send commit index `index` to all followers as soon as it is reached, without deferral.
+    pub fn announce_commit(&self, index: u64) {
+        self.progress.request_commit(index);
     }
 
-    /// The same for the whole log.
-    pub fn tell_all(&self) {
-        self.tell(self.log.state().last.map_or(0, |last| last.index));
+    /// [`announce_commit`](Group::announce_commit) for the last log index.
+    pub fn announce_all(&self) {
+        self.announce_commit(self.log.state().last.map_or(0, |last| last.index));
     }
 
-    /// Takes a message from another replica of the group; in order, as far as order matters.
-    pub fn take(&self, request: request::Body) -> Answer {
-        self.inbox.take(request)
+    /// Handles a Raft RPC. Appends are processed in call order.
+    pub fn handle_rpc(&self, request: request::Body) -> Answer {
+        self.inbox.handle(request)
     }
 
-    /// Waits until something about the group's leadership or membership changes, or for that long.
-    pub async fn changed(&self, patience: Duration) {
+    /// Waits for a leadership or membership change, up to `timeout`.
+    pub async fn changed(&self, timeout: Duration) {
         let mut metrics = self.raft.server_metrics();
         drop(metrics.borrow_and_update());
         let change = async {
@@ -416,43 +412,42 @@ impl Group {
                 std::future::pending().await
             }
         };
-        drop(tokio::time::timeout(patience, change).await);
+        drop(tokio::time::timeout(timeout, change).await);
     }
 
-    /// The damage that the replica has come upon in its log or its state, if any. Such a replica must
-    /// not be started again: it has forgotten what it promised.
-    pub fn damage(&self) -> Option<Error> {
-        self.fault.damage()
+    /// The corruption found in the replica's log or state, if any. Such a replica has lost durable Raft state
+    /// and must not be restarted.
+    pub fn corruption(&self) -> Option<Error> {
+        self.fault.corruption()
     }
 
-    /// What the disk refused to read back of its log or its state, if it did. Such a replica should not go
-    /// on leading; started again, it may find that it was for once only.
+    /// The first read error on the replica's log or state, if any. Such a replica should step down. The error
+    /// may be transient, so it can be restarted.
     pub fn unreadable(&self) -> Option<Error> {
         self.fault.unreadable()
     }
 
-    /// Notes damage, or a refusal of the disk, that somebody else came upon who read the replica's state.
-    pub fn found_damaged(&self, error: &Error) {
-        self.fault.note(error);
+    /// Records corruption or a read error that a reader of the replica's state encountered.
+    pub fn report_corruption(&self, error: &Error) {
+        self.fault.record(error);
     }
 
-    /// Stops the replica, and waits until it applies nothing more, though not for ever: a disk may hang. What
-    /// it acknowledged is in its log. As long as anything of it is at work nobody else gets hold of its
-    /// state: see [`Staging::hold`].
+    /// Stops the replica and waits until it stops applying, with a timeout because a disk may hang. Acknowledged
+    /// entries are in its log. The [group lock](Staging::lock_group) is held until all its tasks have ended.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
-        let mut ended = self.ended.clone();
-        // In a task of its own: others may wait for the same, and must not be left alone with it.
+        let mut released = self.released.clone();
+        // Spawned, so that cancelling this call does not affect others that await the shutdown.
         let raft = self.raft.clone();
         let shutdown = tokio::spawn(async move { raft.shutdown().await });
         let stopped = async {
             if let Err(error) = shutdown.await.and_then(|stopped| stopped) {
                 tracing::warn!(group = %self.tag.group, %error, "replica did not stop cleanly");
             }
-            // The state machine has a task of its own, which outlives the group by what it has queued.
-            ended.wait().await;
+            // The state machine's task outlives the core until its queue is drained.
+            released.wait().await;
         };
-        if tokio::time::timeout(DRAIN, stopped).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, stopped).await.is_err() {
             tracing::error!(group = %self.tag.group, "timed out waiting for the replica to stop");
         }
     }
@@ -470,8 +465,8 @@ impl Group {
     }
 }
 
-/// Begins with what is stored.
-async fn begin(
+/// Replays the committed entries and starts the openraft core.
+async fn start_core(
     tag: Tag,
     config: Arc<openraft::Config>,
     network: Network,
@@ -479,7 +474,7 @@ async fn begin(
     mut machine: StateMachine,
 ) -> Result<Raft, Box<dyn std::error::Error + Send + Sync>> {
     machine.replay(&mut log).await?;
-    let log = log.held(machine.hold());
+    let log = log.with_lock(machine.lock());
     Ok(Raft::new(tag.replica.0, config, network, log, machine).await?)
 }
 

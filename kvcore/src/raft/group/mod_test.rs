@@ -1,4 +1,4 @@
-//! Three groups in one process, over real loopback links.
+//! Tests three replicas in one process, over real loopback links.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,16 +13,15 @@ use crate::raft::MemoryLog;
 use crate::raft::journal::Journal;
 use crate::raft::storage::applied;
 use crate::rpc::{Caller, Handler, Identity};
-use crate::types::{Clock, Entropy, GroupId, Limits, PartitionId, Seam};
+use crate::types::{Clock, Entropy, Environment, GroupId, Limits, PartitionId};
 
 const GROUP: GroupId = GroupId::Partition(PartitionId(3));
-/// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-struct Real(Instant);
+struct RealEnv(Instant);
 
-impl Clock for Real {
+impl Clock for RealEnv {
     fn monotonic(&self) -> Duration {
         self.0.elapsed()
     }
@@ -32,51 +31,51 @@ impl Clock for Real {
     }
 }
 
-impl Entropy for Real {
+impl Entropy for RealEnv {
     fn next_u64(&self) -> u64 {
         rand::random()
     }
 }
 
-/// Takes messages for one replica, as a node would, and counts them.
+/// Routes RPCs to one replica, counts them and injects faults.
 #[derive(Default)]
-struct Desk {
+struct TestHandler {
     group: Mutex<Option<Group>>,
     chunks: AtomicUsize,
     appends: AtomicUsize,
-    /// Chunks with this number are not answered, once: the link is to be cut meanwhile.
-    stuck: Mutex<Option<u32>>,
+    /// The next chunk with this number gets no response, so that the test can cut the link.
+    stall_at_chunk: Mutex<Option<u32>>,
     reached: Notify,
-    /// If there is one, what is replicated goes there first.
-    slow: Mutex<Option<mpsc::UnboundedSender<Late>>>,
-    /// If there is one, nobody hears what became of an append until whoever listens there says so.
-    mute: Mutex<Option<mpsc::UnboundedSender<Taken>>>,
+    /// If set, appends are diverted to this channel.
+    slow: Mutex<Option<mpsc::UnboundedSender<DelayedRequest>>>,
+    /// If set, responses to appends are withheld until the receiver releases them.
+    held_appends: Mutex<Option<mpsc::UnboundedSender<HeldAppend>>>,
     /// If set, each answer to a `Confirm` goes there, and is sent when it comes back.
     confirms: Mutex<Option<mpsc::UnboundedSender<confirm::Intercepted>>>,
 }
 
-/// An append that is taken, and its answer, which goes when it is told to.
-struct Taken {
+/// A received append, and the handle that releases its response.
+struct HeldAppend {
     entries: usize,
     committed: u64,
-    answer: oneshot::Sender<()>,
+    release: oneshot::Sender<()>,
 }
 
-/// A message that is taken later, and who waits for its answer.
-type Late = (request::Body, oneshot::Sender<Answer>);
+/// A diverted request and its response channel.
+type DelayedRequest = (request::Body, oneshot::Sender<Answer>);
 
-impl Handler for Desk {
+impl Handler for TestHandler {
     fn handle(&self, _: &Arc<Caller>, request: request::Body, _: Duration) -> Answer {
         let to = match &request {
             request::Body::Append(append) => {
                 self.appends.fetch_add(1, Ordering::SeqCst);
                 append.to
             }
-            request::Body::Confirm(asked) => return confirm::answer(self, asked),
+            request::Body::Confirm(requested) => return confirm::respond(self, requested),
             request::Body::AskVote(ask) => ask.to,
             request::Body::SnapshotChunk(chunk) => {
                 self.chunks.fetch_add(1, Ordering::SeqCst);
-                let mut stuck = self.stuck.lock();
+                let mut stuck = self.stall_at_chunk.lock();
                 if *stuck == Some(chunk.chunk) {
                     *stuck = None;
                     self.reached.notify_one();
@@ -85,72 +84,71 @@ impl Handler for Desk {
                 chunk.to
             }
             request::Body::SnapshotInstall(install) => install.to,
-            request::Body::HandOver(hand_over) => hand_over.to,
+            request::Body::HandOver(transfer) => transfer.to,
             request::Body::RevokeReadLease(revoke) => revoke.to,
             _ => 0,
         };
         let group = match &*self.group.lock() {
             Some(group) if group.tag().replica == ReplicaId(to) => group.clone(),
-            _ => {
-                return Box::pin(std::future::ready(Err(Error::new(
-                    Kind::Unavailable,
-                    "not here",
-                ))));
-            }
+            _ => return Box::pin(async { Err(Error::new(Kind::Unavailable, "not here")) }),
         };
         match (&*self.slow.lock(), &request) {
-            // Heartbeats go by what is there already; all else must keep its order.
+            // Heartbeats within the existing log bypass the queue; other appends must stay in order.
             (Some(later), request::Body::Append(append))
                 if !append.entries.is_empty()
                     || append.previous.map(|at| at.index)
                         > group.log.state().last.map(|at| at.index) =>
             {
-                let (tell, told) = oneshot::channel();
-                later.send((request, tell)).unwrap();
-                Box::pin(async move { told.await.unwrap().await })
+                let (tx, rx) = oneshot::channel();
+                later.send((request, tx)).unwrap();
+                Box::pin(async move { rx.await.unwrap().await })
             }
-            (_, request::Body::Append(append)) if let Some(listener) = &*self.mute.lock() => {
-                let (answer, told) = oneshot::channel();
+            (_, request::Body::Append(append))
+                if let Some(listener) = &*self.held_appends.lock() =>
+            {
+                let (release, rx) = oneshot::channel();
                 let committed = append.committed.map_or(0, |at| at.index);
-                listener.send(Taken { entries: append.entries.len(), committed, answer }).unwrap();
-                let taken = group.take(request);
+                listener
+                    .send(HeldAppend { entries: append.entries.len(), committed, release })
+                    .unwrap();
+                let received = group.handle_rpc(request);
                 Box::pin(async move {
-                    let taken = taken.await;
-                    match told.await {
-                        Ok(()) => taken,
+                    let received = received.await;
+                    match rx.await {
+                        Ok(()) => received,
                         Err(_) => std::future::pending().await,
                     }
                 })
             }
-            _ => group.take(request),
+            _ => group.handle_rpc(request),
         }
     }
 }
 
-/// One node with one replica: what stays when it is stopped, and what runs.
-struct Site {
+/// A node with one replica. Its storage survives restarts.
+struct TestNode {
     replica: ReplicaId,
     node: NodeId,
     log: LogStore,
     engine: Arc<dyn Engine>,
     staging: Staging,
-    desk: Arc<Desk>,
+    handler: Arc<TestHandler>,
     address: String,
     pool: Pool,
     timers: Timers,
 }
 
-impl Site {
-    async fn new(number: u64) -> Site {
-        let desk = Arc::new(Desk::default());
-        let (pool, address) = open_pool(NodeId(number), &own_address(), desk.clone()).await;
-        Site {
+impl TestNode {
+    async fn new(number: u64) -> TestNode {
+        let handler = Arc::new(TestHandler::default());
+        let (pool, address) = open_pool(NodeId(number), &own_address(), handler.clone()).await;
+        TestNode {
             replica: ReplicaId(100 + number),
             node: NodeId(number),
             log: LogStore::memory(MemoryLog::default()),
             engine: Arc::new(MemoryEngine::new(1 << 30)),
             staging: Staging::open(None, 1 << 30, 1 << 30, number << 32).unwrap(),
-            desk,
+            handler,
             address,
             pool,
             timers: timers(),
@@ -171,27 +169,27 @@ impl Site {
             staging: self.staging.clone(),
             timers: self.timers.clone(),
         });
-        *self.desk.group.lock() = Some(group.await.unwrap());
+        *self.handler.group.lock() = Some(group.await.unwrap());
     }
 
     fn group(&self) -> Group {
-        self.desk.group.lock().clone().unwrap()
+        self.handler.group.lock().clone().unwrap()
     }
 
     fn running(&self) -> Option<Group> {
-        self.desk.group.lock().clone()
+        self.handler.group.lock().clone()
     }
 
     /// Cuts all links, and opens the port again.
-    async fn relink(&mut self) {
+    async fn reconnect(&mut self) {
         self.pool.close().await;
-        let (pool, _) = open_pool(self.node, &self.address, self.desk.clone()).await;
+        let (pool, _) = open_pool(self.node, &self.address, self.handler.clone()).await;
         self.pool = pool;
     }
 
     async fn stop(&mut self) {
         self.pool.close().await;
-        let group = self.desk.group.lock().take();
+        let group = self.handler.group.lock().take();
         group.unwrap().stop().await;
     }
 
@@ -199,7 +197,7 @@ impl Site {
         Journal::list(GROUP, self.engine.as_ref())
     }
 
-    /// All pairs of the group but those that are the replica's own.
+    /// The group's key-value pairs, without the replica-local records.
     fn pairs(&self) -> Vec<(Bytes, Bytes)> {
         let view = self.engine.view().unwrap();
         let data = keys::data_range(GROUP);
@@ -220,115 +218,122 @@ fn timers() -> Timers {
     }
 }
 
-/// On a loopback address that nobody else has: a port there is still free when it is opened again.
+/// A unique loopback address, so that its port is still free when it is reopened.
 fn own_address() -> String {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let (process, nth) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
     format!("127.{}.{}.{}:0", 1 + process % 250, 1 + nth / 250 % 250, 1 + nth % 250)
 }
 
-async fn open_pool(node: NodeId, listen: &str, desk: Arc<Desk>) -> (Pool, String) {
+async fn open_pool(node: NodeId, listen: &str, handler: Arc<TestHandler>) -> (Pool, String) {
     let listener = TcpListener::bind(listen).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let who = Identity { node: Some(node), cluster: None, address: address.clone() };
-    let real = Arc::new(Real(Instant::now()));
-    let seam = Seam { clock: real.clone(), entropy: real };
-    let pool = Pool::new(who, Some(desk), &Limits::default(), seam);
+    let identity = Identity { node: Some(node), cluster: None, address: address.clone() };
+    let real = Arc::new(RealEnv(Instant::now()));
+    let env = Environment { clock: real.clone(), entropy: real };
+    let pool = Pool::new(identity, Some(handler), &Limits::default(), env);
     pool.serve(listener, None).unwrap();
     (pool, address)
 }
 
-fn introduce(sites: &[Site]) {
-    for site in sites {
-        for other in sites {
-            site.pool.set_address(other.node, &other.address);
+fn exchange_addresses(nodes: &[TestNode]) {
+    for node in nodes {
+        for other in nodes {
+            node.pool.set_address(other.node, &other.address);
         }
     }
 }
 
-/// Three replicas, all of them voters.
-async fn three() -> Vec<Site> {
-    three_with([timers(), timers(), timers()]).await
+/// Restarts a stopped node and reconnects it to the others.
+async fn restart(nodes: &mut [TestNode], index: usize) {
+    nodes[index].reconnect().await;
+    exchange_addresses(nodes);
+    nodes[index].start().await;
 }
 
-async fn three_with(timers: [Timers; 3]) -> Vec<Site> {
-    let mut sites = Vec::new();
+/// Three replicas, all of them voters.
+async fn three_nodes() -> Vec<TestNode> {
+    three_nodes_with([timers(), timers(), timers()]).await
+}
+
+async fn three_nodes_with(timers: [Timers; 3]) -> Vec<TestNode> {
+    let mut nodes = Vec::new();
     for (number, timers) in (1..).zip(timers) {
-        sites.push(Site { timers, ..Site::new(number).await });
+        nodes.push(TestNode { timers, ..TestNode::new(number).await });
     }
-    introduce(&sites);
-    for site in &sites {
-        site.start().await;
+    exchange_addresses(&nodes);
+    for node in &nodes {
+        node.start().await;
     }
-    let first = sites[0].group();
-    first.found(sites[0].node).await.unwrap();
-    eventually("the founder leads", || first.leads()).await;
-    for site in &sites[1..] {
-        let deadline = Instant::now() + PATIENCE;
-        while let Err(error) = first.add_learner(site.replica, site.node).await {
+    let first = nodes[0].group();
+    first.bootstrap(nodes[0].node).await.unwrap();
+    eventually("the first replica leads", || first.leads()).await;
+    for node in &nodes[1..] {
+        let deadline = Instant::now() + TIMEOUT;
+        while let Err(error) = first.add_learner(node.replica, node.node).await {
             assert!(Instant::now() < deadline, "{error}");
             first.changed(Duration::from_millis(20)).await;
         }
     }
-    let all = sites.iter().map(|site| site.replica).collect();
+    let all = nodes.iter().map(|node| node.replica).collect();
     first.change_voters(&all, false, first.leads_in().unwrap()).await.unwrap();
-    sites
+    nodes
 }
 
 async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Proposes at whoever leads, until it is acknowledged.
-async fn propose(sites: &[Site], payload: &str) {
-    let deadline = Instant::now() + PATIENCE;
+/// Proposes on the current leader, retrying until acknowledged.
+async fn propose(nodes: &[TestNode], payload: &str) {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        for group in sites.iter().filter_map(Site::running).filter(Group::leads) {
+        for group in nodes.iter().filter_map(TestNode::running).filter(Group::leads) {
             let proposed = group.propose(Bytes::from(payload.to_owned()));
             let proposed = tokio::time::timeout(Duration::from_secs(5), proposed).await;
             if matches!(proposed, Ok(Ok(_))) {
                 return;
             }
         }
-        assert!(Instant::now() < deadline, "{payload} is not taken");
+        assert!(Instant::now() < deadline, "{payload} was not committed");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-fn leader(sites: &[Site]) -> Option<usize> {
-    sites.iter().position(|site| site.running().is_some_and(|group| group.leads()))
+fn leader(nodes: &[TestNode]) -> Option<usize> {
+    nodes.iter().position(|node| node.running().is_some_and(|group| group.leads()))
 }
 
-async fn all_equal(sites: &[Site]) {
+async fn wait_converged(nodes: &[TestNode]) {
     let equal = || {
-        let first = sites[0].pairs();
-        sites[1..].iter().all(|site| site.pairs() == first)
+        let first = nodes[0].pairs();
+        nodes[1..].iter().all(|node| node.pairs() == first)
     };
-    eventually("all replicas hold the same", equal).await;
+    eventually("all replicas converge", equal).await;
 }
 
-async fn close(sites: Vec<Site>) {
-    for mut site in sites {
-        match site.running() {
-            Some(_) => site.stop().await,
-            None => site.pool.close().await,
+async fn close(nodes: Vec<TestNode>) {
+    for mut node in nodes {
+        match node.running() {
+            Some(_) => node.stop().await,
+            None => node.pool.close().await,
         }
     }
 }
 
 #[tokio::test]
-async fn all_apply_the_same_in_the_same_order() {
-    let sites = three().await;
+async fn replicas_apply_the_same_entries_in_the_same_order() {
+    let nodes = three_nodes().await;
     let payloads: Vec<String> = (0..300).map(|number| format!("payload {number}")).collect();
     for chunk in payloads.chunks(30) {
-        futures::future::join_all(chunk.iter().map(|payload| propose(&sites, payload))).await;
+        futures::future::join_all(chunk.iter().map(|payload| propose(&nodes, payload))).await;
     }
-    all_equal(&sites).await;
-    let mut list: Vec<String> = sites[2]
+    wait_converged(&nodes).await;
+    let mut list: Vec<String> = nodes[2]
         .list()
         .iter()
         .map(|payload| String::from_utf8(payload.to_vec()).unwrap())
@@ -337,39 +342,37 @@ async fn all_apply_the_same_in_the_same_order() {
     let mut expected = payloads;
     expected.sort();
     assert_eq!(list, expected);
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn a_new_leader_has_all_that_was_acknowledged() {
-    let mut sites = three().await;
+async fn acknowledged_writes_survive_failover() {
+    let mut nodes = three_nodes().await;
     let mut acknowledged = Vec::new();
     for number in 0..50 {
         let payload = format!("before {number}");
-        propose(&sites, &payload).await;
+        propose(&nodes, &payload).await;
         acknowledged.push(payload);
     }
-    let old = leader(&sites).unwrap();
-    sites[old].stop().await;
+    let old = leader(&nodes).unwrap();
+    nodes[old].stop().await;
     for number in 0..50 {
         let payload = format!("after {number}");
-        propose(&sites, &payload).await;
+        propose(&nodes, &payload).await;
         acknowledged.push(payload);
     }
-    assert_ne!(leader(&sites), Some(old));
+    assert_ne!(leader(&nodes), Some(old));
     // The old leader comes back, and follows.
-    sites[old].relink().await;
-    introduce(&sites);
-    sites[old].start().await;
-    all_equal(&sites).await;
-    let list = sites[old].list();
+    restart(&mut nodes, old).await;
+    wait_converged(&nodes).await;
+    let list = nodes[old].list();
     for payload in acknowledged {
         assert!(list.contains(&Bytes::from(payload.clone())), "{payload} is lost");
     }
-    close(sites).await;
+    close(nodes).await;
 }
 
-/// CPU time of this thread, on which everything of a test runs.
+/// CPU time of this thread, which runs all of the test's tasks.
 fn cpu() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.try_into().unwrap(), time.tv_nsec.try_into().unwrap())
@@ -377,88 +380,88 @@ fn cpu() -> Duration {
 
 #[tokio::test]
 async fn a_dead_replica_costs_the_leader_little() {
-    let mut sites = three().await;
-    let leader = leader(&sites).unwrap();
-    sites[(leader + 1) % 3].stop().await;
-    // So that there is something that the dead one lacks.
-    propose(&sites, "unheard").await;
+    let mut nodes = three_nodes().await;
+    let leader = leader(&nodes).unwrap();
+    nodes[(leader + 1) % 3].stop().await;
+    // Makes the dead replica lag.
+    propose(&nodes, "unheard").await;
     let (began, before) = (Instant::now(), cpu());
     while began.elapsed() < Duration::from_secs(3) {
-        propose(&sites, "more").await;
+        propose(&nodes, "more").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let share = (cpu() - before).as_secs_f64() / began.elapsed().as_secs_f64();
     println!("with a dead replica: {:.1} % of a core", share * 100.0);
-    // Calling without a pause takes all of it.
+    // Retrying without backoff would use the whole core.
     assert!(share < 0.4, "{share}");
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn leadership_changes_hands_at_once_although_many_write() {
-    let sites = three().await;
-    propose(&sites, "first").await;
+async fn leadership_transfers_succeed_under_write_load() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "first").await;
     let done = std::sync::atomic::AtomicBool::new(false);
     let writers = (0..8).map(|writer| {
-        let (sites, done) = (&sites, &done);
+        let (nodes, done) = (&nodes, &done);
         async move {
             let mut round = 0;
             while !done.load(Ordering::SeqCst) {
-                propose(sites, &format!("{writer} {round}")).await;
+                propose(nodes, &format!("{writer} {round}")).await;
                 round += 1;
             }
         }
     });
     let changes = async {
-        for heir in [1, 2, 0, 1, 2, 0] {
-            let (old, heir) = (leader(&sites).unwrap(), sites[heir].group());
-            hand_over(&sites[old].group(), &heir).await;
+        for successor in [1, 2, 0, 1, 2, 0] {
+            let (old, successor) = (leader(&nodes).unwrap(), nodes[successor].group());
+            transfer_leadership(&nodes[old].group(), &successor).await;
         }
         done.store(true, Ordering::SeqCst);
     };
     futures::join!(futures::future::join_all(writers), changes);
-    all_equal(&sites).await;
-    close(sites).await;
+    wait_converged(&nodes).await;
+    close(nodes).await;
 }
 
-async fn hand_over(old: &Group, heir: &Group) {
-    eventually("the heir follows", || old.follows_closely(heir.tag().replica)).await;
-    old.hand_over(heir.tag().replica).await.unwrap();
-    eventually("the heir leads", || heir.leads()).await;
+async fn transfer_leadership(old: &Group, successor: &Group) {
+    eventually("the target catches up", || old.is_caught_up(successor.tag().replica)).await;
+    old.transfer_leadership(successor.tag().replica).await.unwrap();
+    eventually("the target leads", || successor.leads()).await;
 }
 
 #[tokio::test]
-async fn who_has_never_answered_does_not_follow_closely() {
-    let sites = three().await;
-    let leader = sites[leader(&sites).unwrap()].group();
-    eventually("a voter follows", || leader.follows_closely(sites[1].replica)).await;
+async fn a_replica_that_never_responded_is_not_caught_up() {
+    let nodes = three_nodes().await;
+    let leader = nodes[leader(&nodes).unwrap()].group();
+    eventually("a voter follows", || leader.is_caught_up(nodes[1].replica)).await;
     // A replica that was placed but has not been started.
-    leader.add_learner(ReplicaId(999), sites[2].node).await.unwrap();
+    leader.add_learner(ReplicaId(999), nodes[2].node).await.unwrap();
     for number in 0..5 {
-        propose(&sites, &number.to_string()).await;
-        assert!(!leader.follows_closely(ReplicaId(999)));
+        propose(&nodes, &number.to_string()).await;
+        assert!(!leader.is_caught_up(ReplicaId(999)));
     }
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn voters_are_not_changed_by_what_was_found_out_in_an_earlier_term() {
-    let sites = three().await;
-    let (first, second) = (sites[0].group(), sites[1].group());
-    let found_out = first.leads_in().unwrap();
-    let fewer = BTreeSet::from([sites[0].replica, sites[1].replica]);
-    hand_over(&first, &second).await;
-    hand_over(&second, &first).await;
-    let late = first.change_voters(&fewer, false, found_out).await;
+async fn a_membership_change_from_an_earlier_term_is_refused() {
+    let nodes = three_nodes().await;
+    let (first, second) = (nodes[0].group(), nodes[1].group());
+    let old_term = first.leads_in().unwrap();
+    let fewer = BTreeSet::from([nodes[0].replica, nodes[1].replica]);
+    transfer_leadership(&first, &second).await;
+    transfer_leadership(&second, &first).await;
+    let late = first.change_voters(&fewer, false, old_term).await;
     assert_eq!(late.unwrap_err().kind(), Kind::Unavailable);
     assert_eq!(first.voters().voters.len(), 3);
-    // On a busy machine somebody else may lead by now.
-    let deadline = Instant::now() + PATIENCE;
+    // On a busy machine the leader may have changed.
+    let deadline = Instant::now() + TIMEOUT;
     let leading =
-        || sites.iter().map(Site::group).find_map(|group| Some((group.leads_in()?, group)));
+        || nodes.iter().map(TestNode::group).find_map(|group| Some((group.leads_in()?, group)));
     loop {
         if let Some((now, group)) = leading() {
-            assert!(now > found_out);
+            assert!(now > old_term);
             if group.change_voters(&fewer, false, now).await.is_ok() {
                 break;
             }
@@ -467,37 +470,36 @@ async fn voters_are_not_changed_by_what_was_found_out_in_an_earlier_term() {
         first.changed(Duration::from_millis(20)).await;
     }
     eventually("the change is over", || first.settled(&fewer)).await;
-    close(sites).await;
+    close(nodes).await;
 }
 
-/// As after a failed log, which ends before what the state has applied: openraft then has it forget all up
-/// to there.
+/// After a log failure the log may end before the applied index. openraft then purges it up to that index.
 #[cfg(feature = "rocksdb")]
 #[tokio::test]
-async fn a_state_ahead_of_its_log_is_on_disk_before_the_log_goes_on() {
+async fn state_ahead_of_the_log_is_flushed_at_startup() {
     use crate::engine::{RocksEngine, RocksOptions};
     use openraft::storage::RaftLogStorage;
     let dir = tempfile::tempdir().unwrap();
-    let mut site = Site::new(1).await;
-    site.engine = Arc::new(RocksEngine::open(dir.path(), RocksOptions::default()).unwrap());
-    site.start().await;
-    site.group().found(site.node).await.unwrap();
-    eventually("it leads", || site.group().leads()).await;
+    let mut node = TestNode::new(1).await;
+    node.engine = Arc::new(RocksEngine::open(dir.path(), RocksOptions::default()).unwrap());
+    node.start().await;
+    node.group().bootstrap(node.node).await.unwrap();
+    eventually("it leads", || node.group().leads()).await;
     for number in 0..5 {
-        site.group().propose(Bytes::from(number.to_string())).await.unwrap();
+        node.group().propose(Bytes::from(number.to_string())).await.unwrap();
     }
-    site.stop().await;
-    let persisted = || applied::persisted(site.engine.as_ref(), GROUP).unwrap().position;
+    node.stop().await;
+    let persisted = || applied::persisted(node.engine.as_ref(), GROUP).unwrap().position;
     assert_eq!(persisted(), None);
-    let vote = site.log.state().vote.unwrap();
-    let last = site.log.state().last;
+    let vote = node.log.state().vote.unwrap();
+    let last = node.log.state().last;
     let shorter = LogStore::memory(MemoryLog::default());
     let vote = crate::raft::storage::log_store::decode_vote(&vote).unwrap();
     shorter.clone().save_vote(&vote).await.unwrap();
-    let again = Site {
+    let again = TestNode {
         log: shorter,
-        pool: open_pool(site.node, "127.0.0.1:0", site.desk.clone()).await.0,
-        ..site
+        pool: open_pool(node.node, "127.0.0.1:0", node.handler.clone()).await.0,
+        ..node
     };
     again.start().await;
     let persisted = applied::persisted(again.engine.as_ref(), GROUP).unwrap().position;
@@ -512,7 +514,7 @@ mod catch_up;
 mod confirm;
 
 #[path = "deferred_test.rs"]
-mod gathering;
+mod deferred;
 
 #[path = "grant_test.rs"]
 mod grant;
@@ -527,7 +529,7 @@ mod lease;
 mod quiescence;
 
 #[path = "compaction_test.rs"]
-mod trim;
+mod compaction;
 
 #[path = "openraft_test.rs"]
 mod openraft_limits;

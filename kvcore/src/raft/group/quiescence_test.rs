@@ -1,80 +1,81 @@
 //! Tests that idle groups send no messages and resume immediately on a request.
 
 use super::*;
+use crate::rpc::message::{AskVote, Position, Vote, Voted};
 
-fn leading(sites: &[Site]) -> Group {
-    sites[leader(sites).unwrap()].group()
+fn leading(nodes: &[TestNode]) -> Group {
+    nodes[leader(nodes).unwrap()].group()
 }
 
-fn following(sites: &[Site]) -> Vec<Group> {
-    let groups = sites.iter().filter_map(Site::running);
+fn following(nodes: &[TestNode]) -> Vec<Group> {
+    let groups = nodes.iter().filter_map(TestNode::running);
     groups.filter(|group| !group.leads()).collect()
 }
 
-/// Asks all replicas whether they agree to be quiet, as the node of their leader does. Whether they are now.
-fn hush(sites: &[Site]) -> bool {
-    let asked = Instant::now();
-    let Some(leader) = leader(sites).map(|at| sites[at].group()) else { return false };
+/// Runs one round of node heartbeats. Returns whether the group is quiescent.
+fn try_quiesce(nodes: &[TestNode]) -> bool {
+    let requested = Instant::now();
+    let Some(leader) = leader(nodes).map(|at| nodes[at].group()) else { return false };
     let Some(idle) = leader.idle() else { return false };
-    let agreed = following(sites).iter().all(|other| {
+    let agreed = following(nodes).iter().all(|other| {
         let id = other.tag().replica;
         assert!(idle.others().iter().any(|(other, _)| *other == id));
-        other.follow_quietly(&idle.ask(GROUP, id))
+        other.quiesce_follower(&idle.ask(GROUP, id))
     });
     if agreed {
-        leader.quiesce(&idle, asked);
+        leader.quiesce(&idle, requested);
     }
     agreed
 }
 
-async fn wait_quiet(sites: &[Site]) {
-    eventually("the group is quiet", || hush(sites)).await;
+async fn wait_quiescent(nodes: &[TestNode]) {
+    eventually("the group is quiescent", || try_quiesce(nodes)).await;
 }
 
-/// Keeps the group quiet for so long, as the node of its leader does, and has something done each time.
-async fn keep_quiet(sites: &[Site], span: Duration, mut meanwhile: impl AsyncFnMut()) {
-    let (since, mut turns) = (Instant::now(), tokio::time::interval(timers().election_max / 4));
+/// Keeps the group quiescent for `span`, and calls `each_round` after each node heartbeat.
+async fn keep_quiescent(nodes: &[TestNode], span: Duration, mut each_round: impl AsyncFnMut()) {
+    let (since, mut ticks) = (Instant::now(), tokio::time::interval(timers().election_max / 4));
     while since.elapsed() < span {
-        turns.tick().await;
-        assert!(hush(sites), "it does not stay quiet");
-        meanwhile().await;
+        ticks.tick().await;
+        assert!(try_quiesce(nodes), "the group woke up");
+        each_round().await;
     }
 }
 
-fn appends(sites: &[Site]) -> usize {
-    sites.iter().map(|site| site.desk.appends.load(Ordering::SeqCst)).sum()
+fn appends(nodes: &[TestNode]) -> usize {
+    nodes.iter().map(|node| node.handler.appends.load(Ordering::SeqCst)).sum()
 }
 
 #[tokio::test]
-async fn a_quiet_group_says_nothing_and_keeps_its_leader() {
-    let sites = three().await;
-    propose(&sites, "one").await;
-    wait_quiet(&sites).await;
-    let term = leading(&sites).leads_in();
-    let before = appends(&sites);
-    keep_quiet(&sites, timers().election_max * 5, async || {}).await;
-    // One to each may have been on its way when they agreed. Awake it would have been sixty.
-    let said = appends(&sites) - before;
-    assert!(said <= following(&sites).len(), "somebody has said something, {said} times");
-    let before = appends(&sites);
-    assert_eq!(leading(&sites).leads_in(), term);
-    // And without anybody who says it for them they go on by themselves, with the same leader.
-    propose(&sites, "two").await;
-    eventually("there are signs of life again", || appends(&sites) > before + 10).await;
-    assert_eq!(leading(&sites).leads_in(), term);
-    all_equal(&sites).await;
-    close(sites).await;
+async fn a_quiescent_group_sends_nothing_and_keeps_its_leader() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "one").await;
+    wait_quiescent(&nodes).await;
+    let term = leading(&nodes).leads_in();
+    let before = appends(&nodes);
+    keep_quiescent(&nodes, timers().election_max * 5, async || {}).await;
+    // One append per follower may have been in flight. An active group would send sixty.
+    let sent = appends(&nodes) - before;
+    assert!(sent <= following(&nodes).len(), "{sent} appends were sent");
+    let before = appends(&nodes);
+    assert_eq!(leading(&nodes).leads_in(), term);
+    // Without node heartbeats the group resumes its own, under the same leader.
+    propose(&nodes, "two").await;
+    eventually("heartbeats resume", || appends(&nodes) > before + 10).await;
+    assert_eq!(leading(&nodes).leads_in(), term);
+    wait_converged(&nodes).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn what_is_asked_of_a_quiet_group_waits_for_no_sign_of_life() {
-    let sites = three().await;
-    propose(&sites, "one").await;
-    let leader = leading(&sites);
+async fn a_request_to_a_quiescent_group_does_not_wait_for_a_heartbeat() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "one").await;
+    let leader = leading(&nodes);
     for round in 0..4 {
-        wait_quiet(&sites).await;
-        // Until openraft takes no write before a majority has confirmed the leader.
-        keep_quiet(&sites, timers().election_max, async || {}).await;
+        wait_quiescent(&nodes).await;
+        // Long enough that openraft requires a quorum confirmation before the next write.
+        keep_quiescent(&nodes, timers().election_max, async || {}).await;
         // Without periodic heartbeats, a call that waits for one never succeeds.
         leader.raft.runtime_config().heartbeat(false);
         let call = async {
@@ -83,95 +84,96 @@ async fn what_is_asked_of_a_quiet_group_waits_for_no_sign_of_life() {
                 _ => drop(leader.propose(Bytes::from_static(b"more")).await.unwrap()),
             }
         };
-        tokio::time::timeout(PATIENCE, call).await.unwrap();
+        tokio::time::timeout(TIMEOUT, call).await.unwrap();
         leader.raft.runtime_config().heartbeat(true);
     }
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn a_quiet_leader_has_no_lease_until_a_majority_is_asked() {
-    let sites = three().await;
-    propose(&sites, "one").await;
-    let leader = leading(&sites);
+async fn a_quiescent_leader_has_no_lease_until_a_read_index() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "one").await;
+    let leader = leading(&nodes);
     let term = leader.leads_in().unwrap();
-    wait_quiet(&sites).await;
-    eventually("its lease is over", || hush(&sites) && !leader.leads_by_lease_in(term)).await;
+    wait_quiescent(&nodes).await;
+    eventually("its lease is over", || try_quiesce(&nodes) && !leader.leads_by_lease_in(term))
+        .await;
     assert_eq!(leader.leads_by_lease().await, None);
     leader.read_index().await.unwrap();
     eventually("it has a lease", || leader.leads_by_lease_in(term)).await;
-    close(sites).await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn quiet_replicas_vote_for_no_other_while_they_hear_of_their_leader() {
-    let mut sites = three().await;
-    propose(&sites, "one").await;
+async fn quiescent_replicas_refuse_votes_while_node_heartbeats_arrive() {
+    let mut nodes = three_nodes().await;
+    propose(&nodes, "one").await;
     let ask = |group: &Group| {
-        let asked = request::Body::AskVote(crate::rpc::message::AskVote {
+        let requested = request::Body::AskVote(AskVote {
             group: GROUP.number(),
             to: group.tag().replica.0,
-            vote: Some(crate::rpc::message::Vote { term: 1000, replica: 999, committed: false }),
-            last: Some(crate::rpc::message::Position { term: 1000, index: 1000 }),
+            vote: Some(Vote { term: 1000, replica: 999, committed: false }),
+            last: Some(Position { term: 1000, index: 1000 }),
             pre: true,
             transfer: false,
         });
-        let voted = group.take(asked);
-        async move { crate::rpc::message::Voted::try_from(voted.await.unwrap()).unwrap().granted }
+        let voted = group.handle_rpc(requested);
+        async move { Voted::try_from(voted.await.unwrap()).unwrap().granted }
     };
-    wait_quiet(&sites).await;
-    // Longer than they would remember a sign of life.
-    keep_quiet(&sites, timers().election_max * 3, async || {
-        for site in &sites {
-            assert!(!ask(&site.group()).await, "{} would vote", site.replica);
+    wait_quiescent(&nodes).await;
+    // Longer than one heartbeat suppresses votes.
+    keep_quiescent(&nodes, timers().election_max * 3, async || {
+        for node in &nodes {
+            assert!(!ask(&node.group()).await, "{} would vote", node.replica);
         }
     })
     .await;
-    // When the leader is gone nobody says anything for it, and one of the others is elected.
-    let old = leader(&sites).unwrap();
-    sites[old].stop().await;
-    eventually("another one leads", || {
-        // Their nodes see to it that they do not wait for ever.
-        for group in following(&sites) {
-            if group.waits_until().is_some_and(|due| due <= Instant::now()) {
+    // Node heartbeats stop with the leader, so a follower is elected.
+    let old = leader(&nodes).unwrap();
+    nodes[old].stop().await;
+    eventually("a new leader is elected", || {
+        // Wakes overdue followers, as their nodes would.
+        for group in following(&nodes) {
+            if group.wake_deadline().is_some_and(|due| due <= Instant::now()) {
                 group.wake();
             }
         }
-        leader(&sites).is_some()
+        leader(&nodes).is_some()
     })
     .await;
-    propose(&sites, "two").await;
-    close(sites).await;
+    propose(&nodes, "two").await;
+    close(nodes).await;
 }
 
 #[tokio::test]
-async fn who_lacks_something_or_knows_another_leader_does_not_agree() {
-    let sites = three().await;
-    propose(&sites, "one").await;
-    wait_quiet(&sites).await;
-    let old = leading(&sites);
+async fn a_follower_with_a_different_log_or_leader_does_not_quiesce() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "one").await;
+    wait_quiescent(&nodes).await;
+    let old = leading(&nodes);
     let idle = old.idle().unwrap();
-    assert!(old.idle().is_some(), "to look at it changes nothing");
-    propose(&sites, "two").await;
-    all_equal(&sites).await;
-    assert!(old.idle().is_none(), "something was asked of it");
-    let follower = following(&sites).remove(0);
-    let question = idle.ask(GROUP, follower.tag().replica);
-    assert!(!follower.follow_quietly(&question), "it has more than that by now");
-    eventually("it agrees to what is", || {
+    assert!(old.idle().is_some(), "the check is not activity");
+    propose(&nodes, "two").await;
+    wait_converged(&nodes).await;
+    assert!(old.idle().is_none(), "there was a write");
+    let follower = following(&nodes).remove(0);
+    let request = idle.ask(GROUP, follower.tag().replica);
+    assert!(!follower.quiesce_follower(&request), "the request is stale");
+    eventually("a current request is accepted", || {
         let idle = old.idle();
-        idle.is_some_and(|idle| follower.follow_quietly(&idle.ask(GROUP, follower.tag().replica)))
+        idle.is_some_and(|idle| follower.quiesce_follower(&idle.ask(GROUP, follower.tag().replica)))
     })
     .await;
     let idle = old.idle().unwrap();
-    old.hand_over(follower.tag().replica).await.unwrap();
-    eventually("the other one leads", || follower.leads()).await;
-    let third = following(&sites).into_iter().find(|g| g.tag() != old.tag()).unwrap();
-    eventually("it is known", || {
+    old.transfer_leadership(follower.tag().replica).await.unwrap();
+    eventually("the target leads", || follower.leads()).await;
+    let third = following(&nodes).into_iter().find(|g| g.tag() != old.tag()).unwrap();
+    eventually("the third replica sees the new leader", || {
         third.leader().is_some_and(|(id, _)| id == follower.tag().replica)
     })
     .await;
-    assert!(!third.follow_quietly(&idle.ask(GROUP, third.tag().replica)), "another one leads");
-    wait_quiet(&sites).await;
-    close(sites).await;
+    assert!(!third.quiesce_follower(&idle.ask(GROUP, third.tag().replica)), "stale leader");
+    wait_quiescent(&nodes).await;
+    close(nodes).await;
 }

@@ -9,19 +9,18 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::time::Instant;
 
 use super::Group;
-use crate::raft::lease::Held;
+use crate::raft::lease::ValidLease;
 use crate::types::{Error, Kind, Result};
 
 impl Group {
-    /// Returns once everything that was committed when it was called is applied here, and a majority
-    /// has confirmed meanwhile that this replica leads: what is read after that is linearizable
-    /// (Ongaro's thesis, section 6.4). How far another replica must have applied the log to say the same.
+    /// ReadIndex (Ongaro's thesis, section 6.4): waits until a quorum has confirmed this leader and all entries
+    /// committed before the call are applied. Returns the index that any replica must apply for a linearizable read.
     ///
     /// # Errors
     /// `Unavailable` if this replica does not lead, has stopped, or no majority answers.
     pub async fn read_index(&self) -> Result<u64> {
-        self.quiescence.note_asked();
-        let begun = Instant::now();
+        self.quiescence.record_request();
+        let started = Instant::now();
         let read = match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(read) => read,
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
@@ -34,17 +33,16 @@ impl Group {
                 return Err(self.stopped(fatal).into_kind(Kind::Unavailable));
             }
         };
-        // What openraft takes for a confirmation may be an answer to something older: see [`Lease`]. The right one is on its
-        // way then.
-        let confirmed = self.confirmed_in(read.committed_leader_id().term, begun);
+        // openraft may have counted a response to an older request (see `raft::lease`), so wait for a fresh one.
+        let confirmed = self.confirmed_in(read.committed_leader_id().term, started);
         match tokio::time::timeout(self.lease(), confirmed).await {
             Ok(true) => Ok(read.index()),
             _ => Err(self.unconfirmed()),
         }
     }
 
-    /// Whether a majority has acknowledged this leader of a term since then, once it has. Without an end as long as nobody says
-    /// anything.
+    /// Waits until a quorum acknowledges a request of `term` sent at or after `since`. False if the term ends.
+    /// Has no timeout.
     async fn confirmed_in(&self, term: u64, since: Instant) -> bool {
         let mut metrics = self.metrics.clone();
         loop {
@@ -72,16 +70,16 @@ impl Group {
         self.lease.has_applied(index)
     }
 
-    /// Returns once the log is applied here up to that place.
+    /// Waits until `index` is applied locally.
     ///
     /// # Errors
-    /// `Unavailable` if that takes longer than `patience`, or the replica has stopped.
-    pub async fn applied(&self, index: u64, patience: Duration) -> Result<()> {
+    /// `Unavailable` if that takes longer than `timeout`, or the replica has stopped.
+    pub async fn applied(&self, index: u64, timeout: Duration) -> Result<()> {
         if self.lease.has_applied(index) {
             return Ok(());
         }
-        // Rare, and large: every read would have to hold it.
-        let wait = self.raft.wait(Some(patience));
+        // Boxed: this rare path would enlarge the future of every read.
+        let wait = self.raft.wait(Some(timeout));
         let waited = Box::pin(wait.applied_index_at_least(Some(index), "read")).await;
         waited.map(drop).map_err(|_| {
             Error::new(Kind::Unavailable, "the replica has not applied up to the requested index")
@@ -90,34 +88,34 @@ impl Group {
         })
     }
 
-    /// The term in which this replica leads by its [lease](Group::lease), once it has applied all that anybody may
-    /// have seen of the group. What is read then is as of now if the lease [still holds](Group::leads_by_lease_in)
-    /// afterwards. Asks nobody, and as a rule waits for nothing.
+    /// The term of this leader's [lease](Group::lease), once it has applied every write that a client may have
+    /// seen. A following read is linearizable if the lease is [still valid](Group::leads_by_lease_in) after it.
+    /// Sends no RPC and rarely waits.
     pub async fn leads_by_lease(&self) -> Option<u64> {
-        self.quiescence.note_asked();
+        self.quiescence.record_request();
         let held = self.lease.held(&self.metrics.borrow_watched())?;
         self.ready(held).await
     }
 
-    /// As [`leads_by_lease`](Group::leads_by_lease), of a replica that is the only voter, and leads whatever the time.
+    /// As [`leads_by_lease`](Group::leads_by_lease), for a sole voter, whose lease does not expire.
     pub async fn leads_alone(&self) -> Option<u64> {
-        let held = self.held_alone()?;
+        let held = self.held_as_sole_voter()?;
         self.ready(held).await
     }
 
     /// Whether this replica is still the only voter, and leads in that term.
     pub fn leads_alone_in(&self, term: u64) -> bool {
-        self.held_alone().is_some_and(|held| held.term == term)
+        self.held_as_sole_voter().is_some_and(|held| held.term == term)
     }
 
-    /// One that has stopped answers nobody, although it lost no vote.
-    fn held_alone(&self) -> Option<Held> {
+    /// `None` for a stopped replica, even though it lost no election.
+    fn held_as_sole_voter(&self) -> Option<ValidLease> {
         let metrics = self.metrics.borrow_watched();
-        self.lease.held_alone(&metrics).filter(|_| self.runs(&metrics))
+        self.lease.held_as_sole_voter(&metrics).filter(|_| self.is_running(&metrics))
     }
 
-    /// The term of a lease, once all is applied that must be.
-    async fn ready(&self, held: Held) -> Option<u64> {
+    /// Waits until the lease's read index is applied, and returns its term.
+    async fn ready(&self, held: ValidLease) -> Option<u64> {
         self.applied(held.index, self.lease()).await.ok()?;
         Some(held.term)
     }
@@ -133,8 +131,8 @@ impl Group {
         self.lease.has_quorum(&self.metrics.borrow_watched())
     }
 
-    /// How long a leader may take it that it leads after a quorum has last confirmed it.
+    /// The duration of the leader lease.
     pub fn lease(&self) -> Duration {
-        self.lease.lasts()
+        self.lease.duration()
     }
 }

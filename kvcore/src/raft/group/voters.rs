@@ -7,22 +7,22 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
 
 use super::Group;
-use crate::raft::types::{Consensus, Home, Term};
-use crate::types::{Bug, Error, Kind, NodeId, ReplicaId, Result, planted};
+use crate::raft::types::{Consensus, Location, Term};
+use crate::types::{Bug, Error, Kind, NodeId, ReplicaId, Result, injected};
 
-/// Who is in a group.
+/// The membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voters {
-    /// The replicas whose votes count. While a change is under way, those of before and after.
+    /// The voters. During joint consensus, both the old and the new ones.
     pub voters: BTreeSet<ReplicaId>,
-    /// The replicas that only listen.
+    /// The non-voting replicas.
     pub learners: BTreeSet<ReplicaId>,
-    /// Whether a change is under way, so that majorities of two sets are needed.
+    /// Whether the group is in joint consensus.
     pub joint: bool,
 }
 
 impl Group {
-    /// Who is in the group, as far as this replica knows.
+    /// The latest membership known to this replica.
     pub fn voters(&self) -> Voters {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -34,8 +34,7 @@ impl Group {
         }
     }
 
-    /// Whether exactly these replicas vote, and a majority has agreed on that: a membership that is
-    /// only in the leader's log may still be lost with it.
+    /// Whether exactly these replicas are the voters and that membership is committed, so it survives failover.
     pub fn settled(&self, voters: &BTreeSet<ReplicaId>) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -46,13 +45,11 @@ impl Group {
             && voting == *voters
     }
 
-    /// Whether the leader here has a majority of these replicas behind it: those that [follow closely], and itself if
-    /// it is one of them. As voters they could agree on something then.
-    ///
-    /// [follow closely]: Group::follows_closely
+    /// Whether a majority of `replicas` is [caught up](Group::is_caught_up) or is this leader, so that they
+    /// could commit as voters.
     pub fn has_majority(&self, replicas: &BTreeSet<ReplicaId>) -> bool {
-        let there = |id: &&ReplicaId| **id == self.tag.replica || self.follows_closely(**id);
-        replicas.iter().filter(there).count() * 2 > replicas.len()
+        let is_caught_up = |id: &&ReplicaId| **id == self.tag.replica || self.is_caught_up(**id);
+        replicas.iter().filter(is_caught_up).count() * 2 > replicas.len()
     }
 
     /// How many entries a replica lacks, if the leader here knows.
@@ -66,37 +63,36 @@ impl Group {
     /// members were last known to have.
     pub(crate) fn largest_lag(&self) -> u64 {
         let last = self.metrics.borrow_watched().last_log_index.unwrap_or(0);
-        let unconfirmed = last.saturating_sub(self.progress.common());
+        let unconfirmed = last.saturating_sub(self.progress.common_index());
         let followers = self.voters().voters.into_iter().filter(|id| *id != self.tag.replica);
         followers.map(|id| self.lag_of(id).unwrap_or(unconfirmed)).max().unwrap_or(0)
     }
 
-    /// Lets a replica listen, so that it can catch up.
+    /// Adds a replica as a learner.
     ///
     /// # Errors
-    /// `Unavailable` if this replica does not lead or another change is under way.
+    /// `Unavailable` if this replica does not lead or another change is in progress.
     pub async fn add_learner(&self, replica: ReplicaId, node: NodeId) -> Result<()> {
         let added = self.write(move |raft| async move {
-            raft.add_learner(replica.0, Home { node }, false).await
+            raft.add_learner(replica.0, Location { node }, false).await
         });
         added.await.map(drop).map_err(|error| self.not_changed(error))
     }
 
-    /// Makes exactly these replicas the voters, through a joint configuration; whoever voted before
-    /// and is not among them leaves the group, or goes on listening if `keep` is set. A change that was
-    /// broken off is finished by asking for it again. What led to it was found out in a certain term: in a later
-    /// one another leader may have done something else meanwhile.
+    /// Sets the voters through joint consensus. Former voters are removed, or become learners if `keep` is set.
+    /// Repeating the call completes an interrupted change. `term` is the term in which the caller decided on the
+    /// change; another leader may have invalidated that decision since.
     ///
     /// # Errors
-    /// `Unavailable` if this replica does not lead in that term, another change is under way, or one of them
-    /// was not let in before.
+    /// `Unavailable` if this replica does not lead in `term`, another change is in progress, or a new voter is
+    /// not yet a learner.
     pub async fn change_voters(
         &self,
         voters: &BTreeSet<ReplicaId>,
         keep: bool,
         term: u64,
     ) -> Result<()> {
-        if planted(Bug::HalfChange) && self.voters().joint {
+        if injected(Bug::HalfChange) && self.voters().joint {
             return Ok(());
         }
         let voters: BTreeSet<u64> = voters.iter().map(|replica| replica.0).collect();
@@ -108,10 +104,10 @@ impl Group {
         changed.await.map(drop).map_err(|error| self.not_changed(error))
     }
 
-    /// Lets go of replicas that only listen.
+    /// Removes learners.
     ///
     /// # Errors
-    /// `Unavailable` if this replica does not lead or another change is under way.
+    /// `Unavailable` if this replica does not lead or another change is in progress.
     pub async fn remove_learners(&self, learners: &BTreeSet<ReplicaId>) -> Result<()> {
         let gone: BTreeSet<u64> = learners.iter().map(|replica| replica.0).collect();
         let changed = self.write(move |raft| {

@@ -1,7 +1,7 @@
 //! Sends the leadership confirmations of all of a node's groups, with one `Confirm` in flight per nearby peer.
 //!
 //! A read joins the queue of each peer that it needs, so it uses only requests sent after it arrived. It completes on its
-//! own group's majority. If enough peers have answered quickly of late, only those are asked at first, and the others
+//! own group's majority. If enough peers have recently been fast, only those are asked at first, and the others
 //! after [`HEDGE`]. So a slow peer delays the reads that can do without it by that much, once.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ const HEDGE: Duration = Duration::from_millis(4);
 /// How long a measured round-trip time is used. After that, all voters are asked and measured.
 const MEASUREMENT: Duration = Duration::from_secs(1);
 
-/// Another voter's node, and the question for it.
+/// Another voter's node, and the request for it.
 pub(crate) type Voter = (NodeId, LeaderTerm);
 
 /// The confirmations of one node. Cheap to clone.
@@ -48,7 +48,7 @@ struct Queue {
     pacer: Pacer,
     /// When the last request was sent, if none has ended since.
     sent: Option<Instant>,
-    /// When the last request ended, and how long it took. A failure or refusal counts as endless.
+    /// When the last request ended, and how long it took. A failure or refusal counts as infinite.
     measured: Option<(Instant, Duration)>,
 }
 
@@ -196,8 +196,8 @@ impl Confirmer {
         reads.sort_unstable_by_key(|Read { leader, .. }| (leader.group, leader.to, leader.term));
         let by_group = || reads.chunk_by(|one, other| one.leader == other.leader);
         let groups = by_group().filter_map(|reads| Some(reads.first()?.leader)).collect();
-        let answer = self.0.pool.node(node).call(Confirm { groups }.into(), self.0.timeout);
-        let Confirmed { groups } = answer.await?.try_into()?;
+        let response = self.0.pool.node(node).call(Confirm { groups }.into(), self.0.timeout);
+        let Confirmed { groups } = response.await?.try_into()?;
         let confirmed = by_group().zip(&groups).filter(|(_, confirmed)| **confirmed);
         confirmed.flat_map(|(reads, _)| reads).for_each(Read::confirm);
         Ok(!groups.contains(&false))

@@ -44,25 +44,25 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// Takes one message; in order, as far as order matters.
-    pub(crate) fn take(&self, request: request::Body) -> Answer {
-        let answer = match request {
+    /// Handles one RPC. Appends are processed in call order.
+    pub(crate) fn handle(&self, request: request::Body) -> Answer {
+        let response = match request {
             request::Body::Append(append) => self.append(append),
-            request::Body::AskVote(ask) => self.ask_vote(&ask),
+            request::Body::AskVote(ask) => self.request_vote(&ask),
             request::Body::SnapshotChunk(chunk) => Ok(self.chunk(chunk)),
             request::Body::SnapshotInstall(install) => self.install(install),
-            request::Body::HandOver(hand_over) => self.hand_over(&hand_over),
+            request::Body::HandOver(transfer) => self.transfer_leader(&transfer),
             request::Body::RevokeReadLease(_) => {
                 self.read_lease.revoke();
                 Ok(std::future::ready(Ok(message::ReadLeaseRevoked {}.into())).boxed())
             }
             _ => Err(Error::internal("not a message between replicas")),
         };
-        answer.unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
+        response.unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
     }
 
     fn append(&self, append: message::Append) -> Result<Answer> {
-        self.progress.note_common(append.common);
+        self.progress.record_common_index(append.common);
         let hold_ms = append.hold_ms;
         let request = append_from_wire(append)?;
         self.vote_hold.extend(hold_ms, || {
@@ -73,7 +73,7 @@ impl Inbox {
         let (read_lease, term) = (self.read_lease.clone(), request.vote.leader_id.term);
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let mut outcome = Box::pin(async move { raft.append_entries(request).await });
-        // The first poll puts the request into openraft's queue: here and now, hence in order.
+        // The first poll enqueues the request in openraft. Polling here preserves arrival order.
         let early = (&mut outcome).now_or_never();
         Ok(Box::pin(async move {
             let outcome = match early {
@@ -83,14 +83,14 @@ impl Inbox {
             let mut appended = message::Appended::default();
             match outcome.map_err(stopped)? {
                 Ok(matched) => {
-                    read_lease.note_received(term, matched.or(last).map_or(0, |id| id.index));
-                    quiescence.note_heard();
-                    progress.note_appended();
+                    read_lease.record_received(term, matched.or(last).map_or(0, |id| id.index));
+                    quiescence.record_contact();
+                    progress.record_appended();
                     backoff.end();
                     appended.matched = matched.as_ref().map(position_to_wire);
                 }
                 Err(AppendError::Conflict { log_id, hint: _ }) => {
-                    quiescence.note_heard();
+                    quiescence.record_contact();
                     appended.conflict = Some(position_to_wire(&log_id));
                 }
                 Err(AppendError::HigherVote(vote)) => {
@@ -101,18 +101,18 @@ impl Inbox {
         }))
     }
 
-    fn ask_vote(&self, asked: &message::AskVote) -> Result<Answer> {
+    fn request_vote(&self, rpc: &message::AskVote) -> Result<Answer> {
         let mut request = VoteRequest::<Consensus>::new(
-            vote_from_wire(asked.vote.as_ref())?,
-            asked.last.as_ref().map(position_from_wire),
+            vote_from_wire(rpc.vote.as_ref())?,
+            rpc.last.as_ref().map(position_from_wire),
         );
-        // The target of a transfer campaigns in the term after that of the leader who chose it. So only a request for
+        // The target of a transfer campaigns in the term after that of the leader that chose it. So only a request for
         // the term after ours comes from the leader that we follow, and may override that leader's lease.
         let promised = self.quiescence.promised();
         let current = self.raft.metrics().borrow_watched().vote;
         // Just after a start, the metrics may not show the stored vote yet.
         let followed = promised.filter(|vote| *vote > current).unwrap_or(current);
-        let transfer = asked.transfer
+        let transfer = rpc.transfer
             && followed.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
         request.leadership_transfer_from = transfer.then_some(followed);
         if let Some(vote) = promised.filter(|_| !transfer) {
@@ -120,7 +120,7 @@ impl Inbox {
             let voted = message::Voted { vote, granted: false, last };
             return Ok(Box::pin(std::future::ready(Ok(reply::Body::Voted(voted)))));
         }
-        let (pre, lease, term) = (asked.pre, self.lease.clone(), request.vote.leader_id.term);
+        let (pre, lease, term) = (rpc.pre, self.lease.clone(), request.vote.leader_id.term);
         let (vote_hold, backoff) = (self.vote_hold.clone(), self.backoff.clone());
         let may_answer = move || {
             vote_hold.check(transfer)?;
@@ -132,7 +132,7 @@ impl Inbox {
             let voted = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
             let voted = voted.map_err(stopped)?;
             if voted.vote_granted && !pre {
-                lease.note_vote(term);
+                lease.record_vote(term);
             }
             // An append or a vote may have overtaken the request on its way to openraft.
             may_answer()?;
@@ -144,11 +144,11 @@ impl Inbox {
         }))
     }
 
-    fn hand_over(&self, hand_over: &message::HandOver) -> Result<Answer> {
+    fn transfer_leader(&self, transfer: &message::HandOver) -> Result<Answer> {
         let request = TransferLeaderRequest::<Consensus>::new(
-            vote_from_wire(hand_over.from.as_ref())?,
-            hand_over.leader,
-            hand_over.last.as_ref().map(position_from_wire),
+            vote_from_wire(transfer.from.as_ref())?,
+            transfer.leader,
+            transfer.last.as_ref().map(position_from_wire),
         );
         let raft = self.raft.clone();
         Ok(Box::pin(async move {
@@ -160,7 +160,7 @@ impl Inbox {
     fn chunk(&self, chunk: message::SnapshotChunk) -> Answer {
         let (staging, tag) = (self.staging.clone(), self.tag);
         Box::pin(async move {
-            staging.take(tag, chunk).await?;
+            staging.receive(tag, chunk).await?;
             Ok(reply::Body::SnapshotTaken(message::SnapshotTaken {}))
         })
     }

@@ -15,7 +15,7 @@ const MARGIN: Duration = Duration::from_micros(500);
 pub(super) struct Latencies(BTreeMap<u64, [Duration; SAMPLES]>);
 
 impl Latencies {
-    pub(super) fn note(&mut self, follower: u64, latency: Duration) {
+    pub(super) fn record(&mut self, follower: u64, latency: Duration) {
         if self.0.len() > FOLLOWERS {
             self.0.clear();
         }
@@ -43,7 +43,7 @@ mod tests {
     fn only_a_lasting_difference_makes_a_follower_slower() {
         let mut latencies = Latencies::default();
         let mut slower_after = |follower, millis, count| {
-            (0..count).for_each(|_| latencies.note(follower, Duration::from_millis(millis)));
+            (0..count).for_each(|_| latencies.record(follower, Duration::from_millis(millis)));
             [latencies.is_slower(1, 2), latencies.is_slower(2, 1)]
         };
         assert_eq!(slower_after(2, 10, SAMPLES), [false, true], "the other has to be measured");

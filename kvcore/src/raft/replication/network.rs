@@ -20,22 +20,22 @@ use openraft::raft::{
 use openraft::storage::Snapshot;
 use tokio::time::Instant;
 
-use super::deferred::{gathered, pause};
+use super::deferred::{batched, pause};
 use super::heartbeat::repeated;
-use super::piggyback::{joined, moment};
+use super::piggyback::{coalesced, piggyback_delay};
 use super::progress::{FAR_BEHIND, Progress};
-use super::responses::until_failure;
+use super::responses::{Rpc, until_failure};
 use crate::engine::{Engine, Family, Run, View};
 use crate::raft::blocking::blocking;
 use crate::raft::election_backoff::MAX_WAIT;
 use crate::raft::grants::Grants;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::staging::{Outgoing, Staging};
-use crate::raft::snapshot::{Chunks, Pins, SnapshotData, travelling};
+use crate::raft::snapshot::{Chunks, Pins, SnapshotData, snapshot_ranges};
 use crate::raft::storage::fault::Fault;
 use crate::raft::storage::log_store::{LogStore, record};
 use crate::raft::types::{
-    Consensus, Home, Membership, Payload, Term, Vote, position_from_wire, position_to_wire,
+    Consensus, Location, Membership, Payload, Term, Vote, position_from_wire, position_to_wire,
     vote_from_wire, vote_to_wire,
 };
 use crate::raft::vote_hold::VoteHold;
@@ -43,23 +43,20 @@ use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Peer, Pool};
 use crate::types::{Error, GroupId, Kind};
 
-/// Appends under way at once from one replica to another.
+/// The maximum number of appends in flight per follower.
 const WINDOW: usize = 16;
-/// How long an append may take. Longer than a slow disk takes to sync; a dead peer is noticed by its
-/// link, not by this.
-const APPEND: Duration = Duration::from_secs(5);
-/// How long the node of a replica that needs a snapshot may take to answer.
-const CONNECT: Duration = Duration::from_secs(2);
-/// How long one chunk of a snapshot may take.
-const CHUNK: Duration = Duration::from_secs(30);
-/// How long installing a snapshot may take: the other side reads all of it once more.
-const INSTALL: Duration = Duration::from_secs(600);
+/// Longer than a slow disk takes to sync. Dead peers are detected by the link instead.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// For connecting to the receiver of a snapshot.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Long, because the receiver rereads the whole snapshot.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-pub(crate) type Rpc<T> = Result<T, RPCError<Consensus>>;
 type BoxFuture<'s, T> = Pin<Box<dyn Future<Output = T> + Send + 's>>;
 type BoxStream<'s, T> = Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 
-/// Makes the network of one group.
+/// Creates the RPC clients of one group.
 pub(crate) struct Network {
     pub(crate) pool: Pool,
     pub(crate) group: GroupId,
@@ -77,9 +74,9 @@ pub(crate) struct Network {
 impl RaftNetworkFactory<Consensus> for Network {
     type Network = Target;
 
-    async fn new_client(&mut self, target: u64, home: &Home) -> Target {
+    async fn new_client(&mut self, target: u64, location: &Location) -> Target {
         Target {
-            peer: self.pool.node(home.node),
+            peer: self.pool.node(location.node),
             group: self.group,
             log: self.log.clone(),
             progress: self.progress.clone(),
@@ -95,7 +92,7 @@ impl RaftNetworkFactory<Consensus> for Network {
     }
 }
 
-/// One replica of the group, from another.
+/// The RPC client for one peer replica.
 pub(crate) struct Target {
     peer: Peer,
     group: GroupId,
@@ -112,16 +109,18 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Holds back what a replica far behind is sent, so that it keeps to the pace of snapshots.
-    async fn pace(&self, request: &AppendEntriesRequest<Consensus>) {
+    /// Applies the snapshot rate limit to appends for a replica that is far behind.
+    async fn throttle(&self, request: &AppendEntriesRequest<Consensus>) {
         let Some(last) = request.entries.last() else { return };
         let newest = self.log.state().last.map_or(0, |newest| newest.index);
-        if last.log_id.index + FAR_BEHIND < newest && self.progress.spares(self.to, newest) {
+        if last.log_id.index + FAR_BEHIND < newest
+            && self.progress.has_quorum_without(self.to, newest)
+        {
             let bytes = request.entries.iter().map(|entry| match &entry.payload {
                 EntryPayload::Normal(Payload(payload)) => payload.len(),
                 _ => 0,
             });
-            self.staging.pace(bytes.sum()).await;
+            self.staging.throttle(bytes.sum()).await;
         }
     }
 
@@ -129,16 +128,13 @@ impl Target {
     async fn end_read_leases(&self, request: &AppendEntriesRequest<Consensus>) {
         let members = last_membership(request);
         if members > request.leader_commit.map(|id| id.index) {
-            self.lease.note_said(request.vote.leader_id.term, None, members);
+            self.lease.record_sent(request.vote.leader_id.term, None, members);
             Box::pin(self.grants.revoke_all(self.group)).await;
         }
     }
 
     fn append(&self, request: AppendEntriesRequest<Consensus>) -> Call<AppendResult<Consensus>> {
-        if request
-            .entries
-            .first()
-            .is_some_and(|entry| self.progress.is_forgotten(entry.log_id.index))
+        if request.entries.first().is_some_and(|entry| self.progress.is_cut_off(entry.log_id.index))
         {
             let late =
                 Error::new(Kind::Unavailable, "the replica is too far behind and needs a snapshot");
@@ -149,7 +145,7 @@ impl Target {
         let members = last_membership(&request);
         let committed = request.leader_commit.map(|id| id.index);
         let term = request.vote.leader_id.term;
-        self.lease.note_said(term, committed, members);
+        self.lease.record_sent(term, committed, members);
         let entries: Result<Vec<_>, Error> = request
             .entries
             .into_iter()
@@ -173,7 +169,7 @@ impl Target {
         let grants = self.grants.clone();
         let measured = (!entries.is_empty()).then(|| self.progress.clone());
         // The call is queued here, in order; only its answer is awaited later.
-        let answer = self.peer.call(
+        let response = self.peer.call(
             request::Body::Append(message::Append {
                 group: self.group.number(),
                 to: self.to,
@@ -181,13 +177,13 @@ impl Target {
                 previous: previous.as_ref().map(position_to_wire),
                 committed: request.leader_commit.as_ref().map(position_to_wire),
                 entries,
-                common: self.progress.common(),
+                common: self.progress.common_index(),
                 hold_ms: self.vote_hold.own_ms(),
             }),
-            APPEND,
+            APPEND_TIMEOUT,
         );
         Box::pin(async move {
-            let appended = match answer.await {
+            let appended = match response.await {
                 Ok(reply::Body::Appended(appended)) => appended,
                 Ok(_) => return Err(failed(&unexpected())),
                 Err(error) => return Err(failed(&error)),
@@ -196,7 +192,7 @@ impl Target {
                 let vote = vote_from_wire(Some(vote)).map_err(|error| failed(&error))?;
                 return Ok(Err(AppendError::HigherVote(vote)));
             }
-            lease.note_heard(term, to, sent);
+            lease.record_ack(term, to, sent);
             if let Some(conflict) = &appended.conflict {
                 return Ok(Err(AppendError::Conflict {
                     log_id: position_from_wire(conflict),
@@ -204,7 +200,7 @@ impl Target {
                 }));
             }
             if let Some(progress) = measured {
-                progress.note_latency(to, sent.elapsed());
+                progress.record_latency(to, sent.elapsed());
             }
             let matched = appended.matched.as_ref().map(position_from_wire).or(last);
             grants.acknowledged(term, to, matched.map_or(0, |id| id.index)).await;
@@ -224,7 +220,7 @@ impl Target {
         repeated(send(), interval, repeat).await
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: VoteRequest<Consensus>,
         pre: bool,
@@ -237,14 +233,14 @@ impl Target {
             option.hard_ttl()
         } else {
             // Followers stop honoring the lease of a leader that campaigns.
-            self.lease.note_vote(request.vote.leader_id.term);
+            self.lease.record_vote(request.vote.leader_id.term);
             // It may have granted a read lease since the first check.
             self.vote_hold.check(transfer).map_err(|error| failed(&error))?;
             // The voter has to sync first, and openraft counts a late vote.
             option.hard_ttl().max(MAX_WAIT)
         };
         let sent = Instant::now();
-        let answer = self.peer.call(
+        let response = self.peer.call(
             request::Body::AskVote(message::AskVote {
                 group: self.group.number(),
                 to: self.to,
@@ -255,11 +251,11 @@ impl Target {
             }),
             timeout,
         );
-        let reply::Body::Voted(voted) = answer.await.map_err(|error| failed(&error))? else {
+        let reply::Body::Voted(voted) = response.await.map_err(|error| failed(&error))? else {
             return Err(failed(&unexpected()));
         };
         if voted.granted && !pre {
-            self.log.backoff().note_granted(sent.elapsed());
+            self.log.backoff().record_granted(sent.elapsed());
         }
         Ok(VoteResponse {
             vote: vote_from_wire(voted.vote.as_ref()).map_err(|error| failed(&error))?,
@@ -276,19 +272,19 @@ impl Target {
         let SnapshotData::View(view) = snapshot.snapshot else {
             return Err(Error::internal("a received snapshot cannot be forwarded"));
         };
-        // It costs too much to be made for one that is not there.
+        // Exporting is expensive, so check first that the peer is reachable.
         if !self.peer.is_relayed() {
-            self.peer.connect(CONNECT).await?;
+            self.peer.connect(CONNECT_TIMEOUT).await?;
         }
-        // The log from here on is what the replica needs next.
-        let _pin = snapshot.meta.last_log_id.map(|id| self.pins.hold(self.to, id.index));
+        // The replica will need the entries after the snapshot.
+        let _pin = snapshot.meta.last_log_id.map(|id| self.pins.pin(self.to, id.index));
         let outgoing = Arc::new(self.staging.send(self.group)?);
         let transfer = outgoing.transfer();
         let chunks = self.send_runs(&outgoing, view).await?;
         let membership =
             crate::raft::membership::encode(snapshot.meta.last_membership.membership())?;
         let membership_position = snapshot.meta.last_membership.log_id();
-        self.lease.note_said(
+        self.lease.record_sent(
             vote.leader_id.term,
             snapshot.meta.last_log_id.map(|id| id.index),
             membership_position.as_ref().map(|id| id.index),
@@ -303,7 +299,7 @@ impl Target {
             membership,
             membership_position: membership_position.as_ref().map(position_to_wire),
         };
-        match self.peer.call(install.into(), INSTALL).await? {
+        match self.peer.call(install.into(), INSTALL_TIMEOUT).await? {
             reply::Body::SnapshotInstalled(installed) => {
                 Ok(SnapshotResponse::new(vote_from_wire(installed.vote.as_ref())?))
             }
@@ -311,24 +307,23 @@ impl Target {
         }
     }
 
-    /// Has the engine make run after run, and sends each before the next is made. How many chunks that
-    /// was. A run that is being made when nobody waits for it any more is made to its end: as long its files
-    /// and its place are held.
+    /// Exports and sends one run at a time, and returns the number of chunks. On cancellation the current export
+    /// still finishes, and holds its directory and permit until then.
     async fn send_runs(&self, outgoing: &Arc<Outgoing>, view: Arc<dyn View>) -> Result<u32, Error> {
         let transfer = outgoing.transfer();
-        let mut runs = self.engine.export(view, travelling(self.group), &outgoing.dir());
+        let mut runs = self.engine.export(view, snapshot_ranges(self.group), &outgoing.dir());
         let (mut chunk, mut run) = (0, 0);
         loop {
             let held = outgoing.clone();
-            let (left, made) = blocking(move || {
-                let made = runs.next().transpose();
+            let (left, exported) = blocking(move || {
+                let exported = runs.next().transpose();
                 drop(held);
-                Ok((runs, made?))
+                Ok((runs, exported?))
             })
             .await
-            .inspect_err(|error| self.fault.note(error))?;
+            .inspect_err(|error| self.fault.record(error))?;
             runs = left;
-            let Some(Run { family, content }) = made else { return Ok(chunk) };
+            let Some(Run { family, content }) = exported else { return Ok(chunk) };
             let mut chunks = blocking(move || Chunks::of(Run { family, content })).await?;
             loop {
                 let (left, data) = blocking(move || {
@@ -339,7 +334,7 @@ impl Target {
                 chunks = left;
                 let Some(data) = data else { break };
                 let bytes = data.len();
-                self.staging.pace(bytes).await;
+                self.staging.throttle(bytes).await;
                 let sent = message::SnapshotChunk {
                     group: self.group.number(),
                     to: self.to,
@@ -350,7 +345,7 @@ impl Target {
                     checksum: crc32c::crc32c(&data),
                     data,
                 };
-                match self.peer.call(sent.into(), CHUNK).await? {
+                match self.peer.call(sent.into(), CHUNK_TIMEOUT).await? {
                     reply::Body::SnapshotTaken(_) => {
                         outgoing.count(bytes);
                         chunk += 1;
@@ -389,26 +384,27 @@ impl RaftNetworkV2<Consensus> for Target {
         // A heartbeat is a stream of exactly one request, and its time limit is the heartbeat interval.
         if input.size_hint() == (1, Some(1)) {
             let interval = option.hard_ttl();
-            let answer = input.then(move |request| target.heartbeat(request, interval));
-            let stream: BoxStream<'s, _> = Box::pin(answer);
+            let response = input.then(move |request| target.heartbeat(request, interval));
+            let stream: BoxStream<'s, _> = Box::pin(response);
             return Box::pin(std::future::ready(Ok(stream)));
         }
         // Each call takes one request from the input before it can fail. Failing without taking one
-        // makes openraft try again at once, for ever.
+        // makes openraft retry in a busy loop.
         let is_holder = move || target.grants.is_holder(target.to);
-        let pause = move |told| {
-            pause(target.group, target.to, told, (&target.log, &target.progress), is_holder)
+        let pause = move |sent| {
+            pause(target.group, target.to, sent, (&target.log, &target.progress), is_holder)
         };
-        // A holder's reads wait for the commit index.
-        let delay = move || if is_holder() { Duration::ZERO } else { moment(target.group) };
-        let joined = joined(Box::pin(gathered(input, pause)), delay);
-        let paced = joined.then(async move |request| {
-            target.pace(&request).await;
+        // Reads at a follower with a read lease wait for the commit index.
+        let delay =
+            move || if is_holder() { Duration::ZERO } else { piggyback_delay(target.group) };
+        let coalesced = coalesced(Box::pin(batched(input, pause)), delay);
+        let throttled = coalesced.then(async move |request| {
+            target.throttle(&request).await;
             target.end_read_leases(&request).await;
             request
         });
-        let answers = paced.map(move |request| target.append(request)).buffered(WINDOW);
-        let stream: BoxStream<'s, _> = Box::pin(until_failure(answers));
+        let responses = throttled.map(move |request| target.append(request)).buffered(WINDOW);
+        let stream: BoxStream<'s, _> = Box::pin(until_failure(responses));
         Box::pin(std::future::ready(Ok(stream)))
     }
 
@@ -417,7 +413,7 @@ impl RaftNetworkV2<Consensus> for Target {
         request: VoteRequest<Consensus>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Consensus>> {
-        self.ask_vote(request, false, &option).await
+        self.request_vote(request, false, &option).await
     }
 
     async fn pre_vote(
@@ -425,7 +421,7 @@ impl RaftNetworkV2<Consensus> for Target {
         request: VoteRequest<Consensus>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<Consensus>> {
-        self.ask_vote(request, true, &option).await
+        self.request_vote(request, true, &option).await
     }
 
     async fn full_snapshot(
@@ -446,9 +442,9 @@ impl RaftNetworkV2<Consensus> for Target {
         request: TransferLeaderRequest<Consensus>,
         option: RPCOption,
     ) -> Rpc<openraft::raft::TransferLeaderResponse<Consensus>> {
-        self.lease.note_farewell(request.from_leader().leader_id.term);
+        self.lease.record_transfer(request.from_leader().leader_id.term);
         self.grants.revoke_all(self.group).await;
-        let answer = self.peer.call(
+        let response = self.peer.call(
             request::Body::HandOver(message::HandOver {
                 group: self.group.number(),
                 to: self.to,
@@ -458,10 +454,9 @@ impl RaftNetworkV2<Consensus> for Target {
             }),
             option.hard_ttl(),
         );
-        match answer.await {
-            // A refusal needs no reason: the leader goes on leading, and whoever wanted the transfer
-            // tries again.
-            Ok(reply::Body::HandedOver(handed)) if handed.accepted => Ok(Ok(())),
+        match response.await {
+            // A refusal needs no reason: the leader stays, and the initiator retries.
+            Ok(reply::Body::HandedOver(response)) if response.accepted => Ok(Ok(())),
             Ok(reply::Body::HandedOver(_)) => Err(failed(&Error::new(
                 Kind::Unavailable,
                 "the target refused the leadership transfer",
@@ -486,8 +481,7 @@ fn unexpected() -> Error {
     Error::internal("unexpected reply type for a Raft RPC")
 }
 
-/// A peer that cannot be reached, or has no room, is left alone for a while; anything else may work the
-/// next time.
+/// Makes openraft back off from an unreachable, overloaded or full peer. Other errors are simply retried.
 fn failed(error: &Error) -> RPCError<Consensus> {
     match error.kind() {
         Kind::Unavailable | Kind::Closed | Kind::Overloaded | Kind::StorageFull => {

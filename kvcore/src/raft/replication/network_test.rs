@@ -11,18 +11,18 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::engine::{Measure, MemoryEngine, Page};
+use crate::engine::{MemoryEngine, Page, PageLimits};
 use crate::raft::MemoryLog;
 use crate::raft::types::{LeaderId, log_id};
 use crate::rpc::Identity;
-use crate::types::clock::still;
+use crate::types::clock::frozen;
 use crate::types::{Limits, NodeId, PartitionId};
 use crate::wal::Position;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn target(staging: Staging) -> Target {
-    let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
+    let pool = Pool::new(Identity::default(), None, &Limits::default(), frozen::environment());
     let mut network = Network {
         grants: Grants::default(),
         pool,
@@ -36,7 +36,7 @@ async fn target(staging: Staging) -> Target {
         lease: Lease::default(),
         vote_hold: VoteHold::default(),
     };
-    network.new_client(7, &Home { node: NodeId(3) }).await
+    network.new_client(7, &Location { node: NodeId(3) }).await
 }
 
 #[tokio::test]
@@ -54,41 +54,41 @@ async fn a_stream_to_a_dead_replica_takes_a_request_and_ends_with_its_failure() 
         }
     });
     let option = RPCOption::new(Duration::from_secs(1));
-    let mut answers = target.stream_append(requests, option).await.unwrap();
+    let mut responses = target.stream_append(requests, option).await.unwrap();
     assert_eq!(taken.load(Ordering::SeqCst), 0);
-    // Unreachable: openraft leaves such a replica alone for a while.
-    let first = answers.next().await.unwrap();
+    // `Unreachable` makes openraft back off.
+    let first = responses.next().await.unwrap();
     assert!(matches!(first, Err(RPCError::Unreachable(_))), "{first:?}");
-    // One more than are under way, to see whether it says the same.
+    // Piggybacking looks one request ahead.
     assert!((1..=WINDOW + 1).contains(&taken.load(Ordering::SeqCst)));
-    // And nothing after a failure, which would be out of order.
-    assert!(answers.next().await.is_none());
-    drop(answers);
+    // The stream ends at a failure, since later results would be out of order.
+    assert!(responses.next().await.is_none());
+    drop(responses);
     assert!(target.backoff().unwrap().next().unwrap() >= Duration::from_millis(50));
 }
 
 #[tokio::test]
-async fn an_append_that_was_overtaken_does_not_look_like_a_replica_that_has_lost_its_log() {
+async fn a_reordered_append_is_not_reported_as_log_loss() {
     let at = |index| log_id(Position { term: 1, index });
-    let (took, refused) = (
+    let (accepted, refused) = (
         |index| Ok(Ok(Some(at(index)))),
         |index| Ok(Err(AppendError::Conflict { log_id: at(index), hint: None })),
     );
-    let heard = async |answers: Vec<_>| -> Vec<Rpc<AppendResult<Consensus>>> {
-        until_failure(futures::stream::iter(answers)).collect().await
+    let report = async |responses: Vec<_>| -> Vec<Rpc<AppendResult<Consensus>>> {
+        until_failure(futures::stream::iter(responses)).collect().await
     };
-    let overtaken = heard(vec![took(36), refused(36), took(38)]).await;
+    let overtaken = report(vec![accepted(36), refused(36), accepted(38)]).await;
     assert!(matches!(&overtaken[..], [Ok(Ok(_)), Err(RPCError::Network(_))]), "{overtaken:?}");
-    // A search for the last entry that both have is none of that.
-    let searched = heard(vec![refused(36), took(38)]).await;
+    // Conflicts from probing for the match index pass through.
+    let searched = report(vec![refused(36), accepted(38)]).await;
     assert!(matches!(&searched[..], [Ok(Err(AppendError::Conflict { .. }))]), "{searched:?}");
-    let later = heard(vec![took(36), refused(40)]).await;
+    let later = report(vec![accepted(36), refused(40)]).await;
     assert!(matches!(&later[..], [Ok(Ok(_)), Ok(Err(_))]), "{later:?}");
 }
 
 /// A view that is slow to read.
 struct Slow {
-    begun: SyncSender<()>,
+    started: SyncSender<()>,
     ends: Mutex<Receiver<()>>,
 }
 
@@ -97,15 +97,15 @@ impl View for Slow {
         Ok(None)
     }
 
-    fn page(&self, _: Family, _: Range<Vec<u8>>, _: bool, _: Measure) -> Result<Page, Error> {
-        self.begun.send(()).unwrap();
-        self.ends.lock().recv_timeout(PATIENCE).unwrap();
-        Err(Error::internal("nobody waits for it"))
+    fn page(&self, _: Family, _: Range<Vec<u8>>, _: bool, _: PageLimits) -> Result<Page, Error> {
+        self.started.send(()).unwrap();
+        self.ends.lock().recv_timeout(TIMEOUT).unwrap();
+        Err(Error::internal("cancelled"))
     }
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_given_up_holds_its_place_as_long_as_it_is_being_made() {
+async fn a_cancelled_snapshot_holds_its_permit_until_the_export_ends() {
     let dir = tempfile::tempdir().unwrap();
     let snapshots = Some(dir.path().join("snapshots"));
     let staging = Staging::open(snapshots, 0, 1 << 30, 1).unwrap();
@@ -113,18 +113,18 @@ async fn a_snapshot_that_is_given_up_holds_its_place_as_long_as_it_is_being_made
     let group = GroupId::Partition(PartitionId(1));
     let outgoing = Arc::new(staging.send(group).unwrap());
     let folder = outgoing.dir();
-    let ((begun, begins), (end, ends)) = (sync_channel(1), sync_channel(1));
-    let view = Arc::new(Slow { begun, ends: Mutex::new(ends) });
+    let ((started, begins), (end, ends)) = (sync_channel(1), sync_channel(1));
+    let view = Arc::new(Slow { started, ends: Mutex::new(ends) });
     assert!(target.send_runs(&outgoing, view).now_or_never().is_none());
-    begins.recv_timeout(PATIENCE).unwrap();
+    begins.recv_timeout(TIMEOUT).unwrap();
     drop(outgoing);
-    assert!(folder.exists(), "somebody is at work in it");
+    assert!(folder.exists(), "the export is still running");
     let second = staging.send(group).unwrap();
     assert_eq!(staging.send(group).err().unwrap().kind(), Kind::Overloaded);
     end.send(()).unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     while folder.exists() {
-        assert!(begun.elapsed() < PATIENCE, "nobody removes it");
+        assert!(started.elapsed() < TIMEOUT, "the directory was not removed");
         tokio::task::yield_now().await;
     }
     drop(second);

@@ -15,20 +15,19 @@ use crate::types::GroupId;
 
 type Append = AppendEntriesRequest<Consensus>;
 
-/// How long it waits. The others lie behind for as much longer when writes end.
-const MOMENT: Duration = Duration::from_millis(10);
+/// Followers apply the last write of a burst this much later.
+const DELAY: Duration = Duration::from_millis(10);
 
-/// How long the appends of a group wait for company. All nodes go by the map of the cluster: who lies behind
-/// there asks the wrong ones.
-pub(crate) fn moment(group: GroupId) -> Duration {
+/// The metadata group has no delay, because stale metadata misroutes requests.
+pub(crate) fn piggyback_delay(group: GroupId) -> Duration {
     match group {
         GroupId::Metadata => Duration::ZERO,
-        GroupId::Partition(_) => MOMENT,
+        GroupId::Partition(_) => DELAY,
     }
 }
 
-/// The appends, without those whose news the next one has as well, if that comes within a moment.
-pub(crate) fn joined(
+/// Drops each empty append that the next one supersedes within `delay`.
+pub(crate) fn coalesced(
     appends: impl Stream<Item = Append> + Unpin,
     delay: impl Fn() -> Duration + Copy,
 ) -> impl Stream<Item = Append> {
@@ -41,7 +40,7 @@ pub(crate) fn joined(
         let until = Instant::now() + delay;
         while append.entries.is_empty() && !delay.is_zero() {
             match tokio::time::timeout_at(until, appends.next()).await {
-                Ok(Some(next)) if says_more(&next, &append) => append = next,
+                Ok(Some(next)) if supersedes(&next, &append) => append = next,
                 Ok(next) => return Some((append, (appends, next))),
                 Err(_) => break,
             }
@@ -50,14 +49,14 @@ pub(crate) fn joined(
     })
 }
 
-/// Whether whoever hears this append need not hear the one before it, which has no entries.
-fn says_more(append: &Append, before: &Append) -> bool {
+/// Whether `append` makes the empty append `before` redundant.
+fn supersedes(append: &Append, before: &Append) -> bool {
     append.prev_log_id == before.prev_log_id
         && (!append.entries.is_empty() || append.leader_commit > before.leader_commit)
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use openraft::impls::EntryPayload;
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -66,8 +65,8 @@ mod tests {
     use crate::raft::types::{LeaderId, LogEntry, Vote, log_id};
     use crate::wal::Position;
 
-    /// The append that says that the log is committed up to there, with so many entries behind it.
-    fn append(committed: u64, entries: u64) -> Append {
+    /// An append of `entries` entries that follow commit index `committed`.
+    pub(in crate::raft) fn append(committed: u64, entries: u64) -> Append {
         let at = |index| log_id(Position { term: 1, index });
         let entry = |index| LogEntry { log_id: at(index), payload: EntryPayload::Blank };
         Append {
@@ -78,27 +77,27 @@ mod tests {
         }
     }
 
-    fn said(append: Option<Append>) -> Option<(u64, usize)> {
+    fn summary(append: Option<Append>) -> Option<(u64, usize)> {
         append.map(|append| (append.leader_commit.map_or(0, |id| id.index), append.entries.len()))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_committed_is_said_with_the_next_entries_or_a_moment_later() {
+    async fn the_commit_index_is_sent_with_the_next_entries_or_after_the_delay() {
         let (send, appends) = mpsc::unbounded_channel();
-        let mut joined = Box::pin(joined(UnboundedReceiverStream::new(appends), || MOMENT));
+        let mut coalesced = Box::pin(coalesced(UnboundedReceiverStream::new(appends), || DELAY));
         send.send(append(1, 0)).unwrap();
         send.send(append(1, 2)).unwrap();
         send.send(append(3, 0)).unwrap();
-        let begun = Instant::now();
-        assert_eq!(said(joined.next().await), Some((1, 2)));
-        assert_eq!(begun.elapsed(), Duration::ZERO, "entries wait for nothing");
-        assert_eq!(said(joined.next().await), Some((3, 0)));
-        assert_eq!(begun.elapsed(), MOMENT);
-        // A sign of life is alone in its stream.
+        let started = Instant::now();
+        assert_eq!(summary(coalesced.next().await), Some((1, 2)));
+        assert_eq!(started.elapsed(), Duration::ZERO, "entries are not delayed");
+        assert_eq!(summary(coalesced.next().await), Some((3, 0)));
+        assert_eq!(started.elapsed(), DELAY);
+        // A heartbeat is a stream of one request, and is not delayed.
         send.send(append(3, 0)).unwrap();
         drop(send);
-        assert_eq!(said(joined.next().await), Some((3, 0)));
-        assert_eq!(begun.elapsed(), MOMENT);
-        assert_eq!(said(joined.next().await), None);
+        assert_eq!(summary(coalesced.next().await), Some((3, 0)));
+        assert_eq!(started.elapsed(), DELAY);
+        assert_eq!(summary(coalesced.next().await), None);
     }
 }

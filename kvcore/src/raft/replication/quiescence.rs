@@ -10,7 +10,7 @@
 //! - *Votes.* For `election_max` afterwards the replica votes for no other candidate, except in a
 //!   leadership transfer. Nor does the leader, for the same time after sending a request that all
 //!   replicas accepted.
-//! - *Elections.* A replica that hears nothing within its usual heartbeat timeout resumes its timer
+//! - *Elections.* A replica that gets none within its usual heartbeat timeout resumes its timer
 //!   and campaigns.
 //! - *Reads.* A quiescent leader has no lease, because a lease needs acknowledgements from the
 //!   replicas themselves. The first read or write contacts a quorum. Any request wakes the leader,
@@ -28,40 +28,38 @@ use crate::raft::types::Vote;
 use crate::types::ReplicaId;
 use crate::types::config::Timers;
 
-/// What the clock of a replica does.
+/// The state of a replica's timers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Clock {
-    Runs,
-    /// It stands still, and the replica leads.
-    Leads,
-    /// It stands still, and the replica has heard of its leader then.
-    Follows(Instant),
+pub(crate) enum TimerState {
+    Running,
+    QuiescentLeader,
+    /// Holds the time of the last node heartbeat.
+    QuiescentFollower(Instant),
 }
 
 /// The quiescence of one replica.
 pub(crate) struct Quiescence {
     raft: Raft,
-    /// For how long a replica that has heard of its leader votes for no other.
-    keeps: Duration,
-    /// For how long it waits to hear of it again.
-    waits: Duration,
-    /// Whether anything was asked of the replica since that was last looked at.
-    pub(crate) asked: AtomicBool,
-    /// Whether the clock stands still, for those who are in a hurry.
-    quiet: AtomicBool,
+    /// How long a replica refuses other candidates after a node heartbeat.
+    vote_hold: Duration,
+    /// How long it waits for the next node heartbeat.
+    heartbeat_timeout: Duration,
+    /// Whether there was a request since the last idle check.
+    pub(crate) had_request: AtomicBool,
+    /// Whether the timers are stopped. Readable without the lock.
+    quiescent: AtomicBool,
     state: Mutex<State>,
 }
 
 struct State {
-    clock: Clock,
-    /// Whom this replica has promised its vote.
+    timer_state: TimerState,
+    /// The only leader that this replica supports before `until`.
     promised: Option<Vote>,
-    /// Until then no other one gets it.
     until: Instant,
-    /// When all others were asked what they have last agreed to.
-    agreed: Option<Instant>,
-    /// When this follower last heard from or of its leader.
-    heard: Option<Instant>,
+    /// The send time of the last node heartbeat that all followers accepted.
+    acked: Option<Instant>,
+    /// The time of the leader's last append or node heartbeat.
+    last_contact: Option<Instant>,
 }
 
 impl Quiescence {
@@ -75,109 +73,110 @@ impl Quiescence {
         let until = Instant::now() + timers.election_max;
         Arc::new(Quiescence {
             raft,
-            keeps: timers.election_max,
-            waits: waits(replica, timers),
-            asked: AtomicBool::new(true),
-            quiet: AtomicBool::new(false),
+            vote_hold: timers.election_max,
+            heartbeat_timeout: heartbeat_timeout(replica, timers),
+            had_request: AtomicBool::new(true),
+            quiescent: AtomicBool::new(false),
             state: Mutex::new(State {
-                clock: Clock::Runs,
+                timer_state: TimerState::Running,
                 promised,
                 until,
-                agreed: None,
-                heard: None,
+                acked: None,
+                last_contact: None,
             }),
         })
     }
 
-    /// Whose this replica's vote is, if nobody else may have it now.
+    /// The leader's vote, while other candidates must be refused.
     pub(crate) fn promised(&self) -> Option<Vote> {
         let state = self.state.lock();
         state.promised.filter(|_| Instant::now() < state.until)
     }
 
-    /// Notes that something is asked of the replica. If it leads, its clock goes on.
-    pub(crate) fn note_asked(&self) {
-        // All reads and writes come by here: they only look, as a rule.
-        if !self.asked.load(Ordering::SeqCst) {
-            self.asked.store(true, Ordering::SeqCst);
+    /// Records a request, and wakes a quiescent leader.
+    pub(crate) fn record_request(&self) {
+        // Every read and write calls this, so avoid needless stores.
+        if !self.had_request.load(Ordering::SeqCst) {
+            self.had_request.store(true, Ordering::SeqCst);
         }
-        self.wake(|clock| clock == Clock::Leads);
+        self.wake(|timer_state| timer_state == TimerState::QuiescentLeader);
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.quiet.load(Ordering::SeqCst)
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.quiescent.load(Ordering::SeqCst)
     }
 
-    /// Notes that the leader itself was heard.
-    pub(crate) fn note_heard(&self) {
-        self.state.lock().heard = Some(Instant::now());
+    /// Records an append from the leader, and wakes the replica.
+    pub(crate) fn record_contact(&self) {
+        self.state.lock().last_contact = Some(Instant::now());
         self.wake(|_| true);
     }
 
-    /// Whether all others have agreed to something that they were asked within that time.
-    pub(crate) fn agreed_within(&self, time: Duration) -> bool {
-        self.agreed_age().is_some_and(|age| age <= time)
+    pub(crate) fn acked_within(&self, time: Duration) -> bool {
+        self.ack_age().is_some_and(|age| age <= time)
     }
 
-    /// How long ago all others were asked what they last agreed to.
-    pub(crate) fn agreed_age(&self) -> Option<Duration> {
-        self.state.lock().agreed.map(|asked| asked.elapsed())
+    /// The age of the last node heartbeat that all followers accepted.
+    pub(crate) fn ack_age(&self) -> Option<Duration> {
+        self.state.lock().acked.map(|sent| sent.elapsed())
     }
 
-    /// How long ago this follower heard from or of its leader.
-    pub(crate) fn heard_age(&self) -> Option<Duration> {
-        self.state.lock().heard.map(|heard| heard.elapsed())
+    /// The time since the leader's last append or node heartbeat.
+    pub(crate) fn contact_age(&self) -> Option<Duration> {
+        self.state.lock().last_contact.map(|last_contact| last_contact.elapsed())
     }
 
-    /// Has the clock go on if it stands still in such a way.
-    pub(crate) fn wake(&self, such: impl FnOnce(Clock) -> bool) {
-        if !self.quiet.load(Ordering::SeqCst) {
+    /// Resumes the timers if they are stopped and `predicate` accepts their state.
+    pub(crate) fn wake(&self, predicate: impl FnOnce(TimerState) -> bool) {
+        if !self.quiescent.load(Ordering::SeqCst) {
             return;
         }
         let mut state = self.state.lock();
-        if state.clock != Clock::Runs && such(state.clock) {
-            state.clock = Clock::Runs;
-            self.set_quiet(false);
+        if state.timer_state != TimerState::Running && predicate(state.timer_state) {
+            state.timer_state = TimerState::Running;
+            self.set_quiescent(false);
         }
     }
 
     /// Stops or resumes the heartbeat and election timers. Called with `state` locked.
-    fn set_quiet(&self, quiet: bool) {
+    fn set_quiescent(&self, quiescent: bool) {
         // Setting a switch wakes the core, which a node heartbeat must not do.
-        if self.quiet.swap(quiet, Ordering::SeqCst) != quiet {
-            self.raft.runtime_config().tick(!quiet);
-            self.raft.runtime_config().elect(!quiet);
+        if self.quiescent.swap(quiescent, Ordering::SeqCst) != quiescent {
+            self.raft.runtime_config().tick(!quiescent);
+            self.raft.runtime_config().elect(!quiescent);
         }
     }
 
-    pub(crate) fn stop_clock(&self, clock: Clock, leader: Vote, heard: Instant) {
+    pub(crate) fn stop_timers(&self, timer_state: TimerState, leader: Vote, last_contact: Instant) {
         let mut state = self.state.lock();
         state.promised = Some(leader);
-        state.until = state.until.max(heard + self.keeps);
-        if clock == Clock::Leads {
-            state.agreed = Some(heard);
+        state.until = state.until.max(last_contact + self.vote_hold);
+        if timer_state == TimerState::QuiescentLeader {
+            state.acked = Some(last_contact);
         }
-        state.heard = Some(heard);
-        state.clock = clock;
-        self.set_quiet(true);
+        state.last_contact = Some(last_contact);
+        state.timer_state = timer_state;
+        self.set_quiescent(true);
     }
 
     /// When a quiescent follower resumes its election timer.
-    pub(crate) fn waits_until(&self) -> Option<Instant> {
-        if !self.quiet.load(Ordering::SeqCst) {
+    pub(crate) fn wake_deadline(&self) -> Option<Instant> {
+        if !self.quiescent.load(Ordering::SeqCst) {
             return None;
         }
-        match self.state.lock().clock {
-            Clock::Follows(heard) => Some(heard + self.waits),
-            Clock::Runs | Clock::Leads => None,
+        match self.state.lock().timer_state {
+            TimerState::QuiescentFollower(last_contact) => {
+                Some(last_contact + self.heartbeat_timeout)
+            }
+            TimerState::Running | TimerState::QuiescentLeader => None,
         }
     }
 }
 
-/// How long a replica waits to hear of its leader: within the bounds in which openraft draws it, and no two replicas of a
-/// group equally long, so that they do not all stand for election at once.
-fn waits(replica: ReplicaId, timers: &Timers) -> Duration {
-    // The ids of a group lie close to each other, and such multiples far apart.
+/// How long a follower waits for a node heartbeat. Within openraft's randomized range, and different for each
+/// replica of a group, so that they do not campaign simultaneously.
+fn heartbeat_timeout(replica: ReplicaId, timers: &Timers) -> Duration {
+    // Multiples of the golden ratio spread nearby ids far apart.
     let part = (replica.0 as f64 * 0.618_033_988_749_895).fract();
     let spread = timers.election_max.saturating_sub(timers.election_min);
     timers.election_max + timers.election_min + spread.mul_f64(part)
@@ -188,14 +187,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_replicas_of_a_group_stand_for_election_at_once() {
+    fn replicas_of_a_group_have_distinct_timeouts() {
         let timers = Timers::default();
         let (least, most) = (timers.election_max + timers.election_min, timers.election_max * 2);
         for first in 0..1000 {
             let mut all: Vec<_> =
-                (first..first + 5).map(|id| waits(ReplicaId(id), &timers)).collect();
+                (first..first + 5).map(|id| heartbeat_timeout(ReplicaId(id), &timers)).collect();
             all.sort();
-            assert!(all.iter().all(|waits| (least..=most).contains(waits)), "{all:?}");
+            assert!(all.iter().all(|timeout| (least..=most).contains(timeout)), "{all:?}");
             let apart = all.windows(2).map(|two| two[1] - two[0]).min().unwrap();
             assert!(apart >= Duration::from_millis(20), "{all:?}");
         }

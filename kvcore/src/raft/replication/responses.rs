@@ -4,33 +4,34 @@ use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendError, AppendResult};
 
-use super::network::Rpc;
 use crate::raft::types::Consensus;
 use crate::types::{Error, Kind};
 
-/// The answers up to the first that is no success.
+pub(crate) type Rpc<T> = Result<T, RPCError<Consensus>>;
+
+/// The responses up to and including the first failure.
 ///
-/// A link keeps the order of calls, but a call that waits for a link that is being dialed can be overtaken by the next one,
-/// if the other side dials meanwhile. That one is refused then, since the entries in front of it are missing, and
-/// openraft, which hears that they were taken, would conclude that the replica has lost them.
+/// A link preserves call order, but a call that waits for a dial can be overtaken if the peer dials in meanwhile.
+/// The later append then conflicts on entries that the earlier one acknowledges. openraft would conclude that the
+/// replica lost them, so such a conflict is reported as a network error.
 pub(crate) fn until_failure(
-    answers: impl Stream<Item = Rpc<AppendResult<Consensus>>>,
+    responses: impl Stream<Item = Rpc<AppendResult<Consensus>>>,
 ) -> impl Stream<Item = Rpc<AppendResult<Consensus>>> {
-    answers.scan((false, None), |(failed, taken), answer| {
+    responses.scan((false, None), |(failed, acked), response| {
         if *failed {
             return std::future::ready(None);
         }
-        let answer = match answer {
-            Ok(Err(AppendError::Conflict { log_id: at, .. })) if *taken >= Some(at) => {
+        let response = match response {
+            Ok(Err(AppendError::Conflict { log_id: at, .. })) if *acked >= Some(at) => {
                 Err(RPCError::Network(NetworkError::new(&overtaken())))
             }
-            answer => answer,
+            response => response,
         };
-        match &answer {
-            Ok(Ok(matched)) => *taken = (*taken).max(*matched),
+        match &response {
+            Ok(Ok(matched)) => *acked = (*acked).max(*matched),
             _ => *failed = true,
         }
-        std::future::ready(Some(answer))
+        std::future::ready(Some(response))
     })
 }
 

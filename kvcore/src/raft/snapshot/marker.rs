@@ -8,44 +8,46 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::temp_dir::sync_dir;
 use crate::engine::{Content, Family, Run};
 use crate::types::{Error, Kind, Result};
 use crate::wal::Position;
 
 const FORMAT: u8 = 1;
 
-/// What is to be installed, and as what.
+/// Describes the snapshot to install.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Mark {
-    /// The place in the log that the state is of.
+pub(crate) struct InstallMarker {
+    /// The snapshot's last log position.
     pub(crate) position: Option<Position>,
-    /// How far the state is applied, as it is stored beside the data.
+    /// The encoded `Applied` record.
     pub(crate) applied: Bytes,
-    /// The runs, in order: whether each is of the data family, and its bytes.
+    /// For each run, in order: whether it belongs to the data family, and its size.
     runs: Vec<(bool, u64)>,
 }
 
-/// Where a run lies.
 pub(crate) fn run_path(dir: &Path, index: usize) -> PathBuf {
     dir.join(format!("{index}.run"))
 }
 
-impl Mark {
+pub(crate) fn sync_dir(dir: &Path) -> std::io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+impl InstallMarker {
     pub(crate) const NAME: &'static str = "mark";
 
-    pub(crate) fn new(position: Option<Position>, applied: Bytes, runs: &[Run]) -> Mark {
+    pub(crate) fn new(position: Option<Position>, applied: Bytes, runs: &[Run]) -> InstallMarker {
         let runs = runs.iter().map(|run| {
             let bytes = match &run.content {
                 Content::File { bytes, .. } => *bytes,
-                Content::Memory(held) => held.len() as u64,
+                Content::Memory(data) => data.len() as u64,
             };
             (run.family == Family::Data, bytes)
         });
-        Mark { position, applied, runs: runs.collect() }
+        InstallMarker { position, applied, runs: runs.collect() }
     }
 
-    /// The files that the mark in that folder speaks of.
+    /// The run files in `dir` that the marker refers to.
     pub(crate) fn runs(&self, dir: &Path) -> Vec<Run> {
         let run = |(index, (data, bytes)): (usize, &(bool, u64))| Run {
             family: if *data { Family::Data } else { Family::Meta },
@@ -54,7 +56,7 @@ impl Mark {
         self.runs.iter().enumerate().map(run).collect()
     }
 
-    /// Writes the mark, whole or not at all, and durably.
+    /// Writes the marker atomically and durably.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
@@ -71,11 +73,11 @@ impl Mark {
         written().map_err(|error: std::io::Error| Error::from(error).with("file", path.display()))
     }
 
-    /// The mark in a folder, if there is one.
+    /// Reads the marker in `dir`, if there is one.
     ///
     /// # Errors
-    /// `Corruption` if it is damaged; `Unsupported` for one of a newer version; `Internal`.
-    pub(crate) fn read(dir: &Path) -> Result<Option<Mark>> {
+    /// `Corruption`; `Unsupported` for a newer format; `Internal`.
+    pub(crate) fn read(dir: &Path) -> Result<Option<InstallMarker>> {
         let path = dir.join(Self::NAME);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -93,15 +95,15 @@ impl Mark {
         Ok(bytes)
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Mark> {
-        let damaged = || Error::new(Kind::Corruption, "snapshot install marker is corrupt");
-        let (body, checksum) = bytes.split_last_chunk::<4>().ok_or_else(damaged)?;
+    pub(crate) fn decode(bytes: &[u8]) -> Result<InstallMarker> {
+        let corrupt = || Error::new(Kind::Corruption, "snapshot install marker is corrupt");
+        let (body, checksum) = bytes.split_last_chunk::<4>().ok_or_else(corrupt)?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
-            return Err(damaged());
+            return Err(corrupt());
         }
         match body.split_first() {
             Some((&FORMAT, rest)) => {
-                postcard::from_bytes(rest).map_err(|error| damaged().because(error))
+                postcard::from_bytes(rest).map_err(|error| corrupt().because(error))
             }
             other => {
                 Err(Error::new(Kind::Unsupported, "snapshot install marker has an unknown format")
@@ -116,10 +118,10 @@ impl Mark {
 mod tests {
     use super::*;
 
-    fn mark() -> Mark {
+    fn marker() -> InstallMarker {
         let run =
             |family, bytes| Run { family, content: Content::File { path: PathBuf::new(), bytes } };
-        Mark::new(
+        InstallMarker::new(
             Some(Position { term: 3, index: 9 }),
             Bytes::from_static(b"applied"),
             &[run(Family::Data, 70), run(Family::Meta, 5)],
@@ -127,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_reads_back_with_its_runs() {
+    fn a_marker_round_trips_with_its_runs() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Mark::read(dir.path()).unwrap(), None);
-        mark().write(dir.path()).unwrap();
-        let read = Mark::read(dir.path()).unwrap().unwrap();
-        assert_eq!(read, mark());
+        assert_eq!(InstallMarker::read(dir.path()).unwrap(), None);
+        marker().write(dir.path()).unwrap();
+        let read = InstallMarker::read(dir.path()).unwrap().unwrap();
+        assert_eq!(read, marker());
         let runs = read.runs(dir.path());
         assert_eq!((runs[0].family, runs[1].family), (Family::Data, Family::Meta));
         let Content::File { path, bytes } = &runs[1].content else { panic!("a file") };
@@ -140,20 +142,22 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_and_any_cut_is_found() {
+    fn every_bit_flip_and_truncation_is_detected() {
         let dir = tempfile::tempdir().unwrap();
-        mark().write(dir.path()).unwrap();
-        let path = dir.path().join(Mark::NAME);
+        marker().write(dir.path()).unwrap();
+        let path = dir.path().join(InstallMarker::NAME);
         let whole = fs::read(&path).unwrap();
+        let error_for = |bytes: &[u8]| {
+            fs::write(&path, bytes).unwrap();
+            InstallMarker::read(dir.path()).unwrap_err().kind()
+        };
         for bit in 0..whole.len() * 8 {
-            let mut damaged = whole.clone();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            fs::write(&path, damaged).unwrap();
-            assert_eq!(Mark::read(dir.path()).unwrap_err().kind(), Kind::Corruption, "bit {bit}");
+            let mut corrupt = whole.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(error_for(&corrupt), Kind::Corruption, "bit {bit}");
         }
         for cut in 0..whole.len() {
-            fs::write(&path, &whole[..cut]).unwrap();
-            assert_eq!(Mark::read(dir.path()).unwrap_err().kind(), Kind::Corruption, "cut {cut}");
+            assert_eq!(error_for(&whole[..cut]), Kind::Corruption, "cut {cut}");
         }
     }
 }

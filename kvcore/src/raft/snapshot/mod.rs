@@ -21,39 +21,39 @@ use parking_lot::Mutex;
 
 use self::staging::Staged;
 use crate::engine::{Content, Family, Ranges, Run, View, keys};
-use crate::types::{Bug, Error, GroupId, Result, planted};
+use crate::types::{Bug, Error, GroupId, Result, injected};
 
-/// About how many bytes one chunk carries.
-const CHUNK: usize = 1024 * 1024;
+/// The maximum size of a chunk.
+const CHUNK_BYTES: usize = 1024 * 1024;
 
-/// A snapshot in one of its places.
+/// The contents of a snapshot.
 pub enum SnapshotData {
-    /// On the replica that gives it: a view to read it from.
+    /// On the sender: a view to export.
     View(Arc<dyn View>),
-    /// On the replica that gets it: what has arrived.
+    /// On the receiver: the received runs.
     Staged(Staged),
-    /// Where a log is trimmed: nothing is copied, as what the log is to forget lies in the engine.
-    Here,
+    /// For log compaction: nothing is copied, because the engine has persisted the state.
+    Persisted,
 }
 
-/// What of a group travels: all but what belongs to the replica itself.
-pub(super) fn travelling(group: GroupId) -> Ranges {
+/// The key ranges of a group's snapshot: all but the replica-local records.
+pub(super) fn snapshot_ranges(group: GroupId) -> Ranges {
     let mut records = keys::records_range(group);
-    if planted(Bug::LostSessions) {
+    if injected(Bug::LostSessions) {
         records.start = keys::session_range(group).end;
     }
     vec![(Family::Data, keys::data_range(group)), (Family::Meta, records)]
 }
 
-/// Reads a run chunk by chunk. A run of nothing is one chunk of nothing.
+/// Reads a run in chunks. An empty run yields one empty chunk.
 pub(super) struct Chunks {
-    content: Reading,
+    content: Source,
     at: u64,
     bytes: u64,
-    begun: bool,
+    started: bool,
 }
 
-enum Reading {
+enum Source {
     File(File),
     Memory(Bytes),
 }
@@ -71,73 +71,73 @@ impl Chunks {
                 // It is read through this handle only, and need not outlive it.
                 std::fs::remove_file(&path)
                     .map_err(|error| Error::from(error).with("file", path.display()))?;
-                (Reading::File(file), bytes)
+                (Source::File(file), bytes)
             }
-            Content::Memory(held) => {
-                let bytes = held.len() as u64;
-                (Reading::Memory(held), bytes)
+            Content::Memory(data) => {
+                let bytes = data.len() as u64;
+                (Source::Memory(data), bytes)
             }
         };
-        Ok(Chunks { content, at: 0, bytes, begun: false })
+        Ok(Chunks { content, at: 0, bytes, started: false })
     }
 
-    /// The next chunk; nothing after the last one. Blocks.
+    /// The next chunk; `None` after the last one. Blocks.
     ///
     /// # Errors
     /// `Internal` if the file cannot be read.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>> {
         let left = self.bytes - self.at;
-        if left == 0 && self.begun {
+        if left == 0 && self.started {
             return Ok(None);
         }
-        self.begun = true;
-        let length = left.min(CHUNK as u64) as usize;
+        self.started = true;
+        let length = left.min(CHUNK_BYTES as u64) as usize;
         let chunk = match &self.content {
-            Reading::File(file) => {
+            Source::File(file) => {
                 let mut buffer = vec![0; length];
                 file.read_exact_at(&mut buffer, self.at)?;
                 Bytes::from(buffer)
             }
-            Reading::Memory(held) => held.slice(self.at as usize..self.at as usize + length),
+            Source::Memory(data) => data.slice(self.at as usize..self.at as usize + length),
         };
         self.at += length as u64;
         Ok(Some(chunk))
     }
 }
 
-/// The places in the log that snapshots under way are of, each with who gets it: what lies behind them is still
-/// needed, or the replicas that get them would need another one at once. Cheap to clone; clones share them.
+/// The receiver and log index of each snapshot in flight. Later entries must not be purged, or the receiver
+/// would need another snapshot. Clones share the pins.
 #[derive(Clone, Default)]
 pub(super) struct Pins(Arc<Mutex<Vec<(u64, u64)>>>);
 
 impl Pins {
-    /// Holds a place for a replica until it is dropped.
-    pub(super) fn hold(&self, replica: u64, index: u64) -> Pin {
+    /// Pins `index` for `replica` until the result is dropped.
+    pub(super) fn pin(&self, replica: u64, index: u64) -> Pin {
         self.0.lock().push((replica, index));
-        Pin { pins: self.clone(), place: (replica, index) }
+        Pin { pins: self.clone(), key: (replica, index) }
     }
 
-    /// The lowest of the places that are held.
+    /// The lowest pinned index.
     pub(super) fn lowest(&self) -> Option<u64> {
         self.0.lock().iter().map(|(_, index)| *index).min()
     }
 
-    /// Whether a snapshot is under way to that replica.
-    pub(super) fn holds_for(&self, replica: u64) -> bool {
+    /// Whether a snapshot is in flight to `replica`.
+    pub(super) fn is_pinned_for(&self, replica: u64) -> bool {
         self.0.lock().iter().any(|(to, _)| *to == replica)
     }
 }
 
-/// One place that is held.
+/// Unpins its index on drop.
 pub(super) struct Pin {
     pins: Pins,
-    place: (u64, u64),
+    key: (u64, u64),
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
         let mut pins = self.pins.0.lock();
-        if let Some(at) = pins.iter().position(|place| *place == self.place) {
+        if let Some(at) = pins.iter().position(|key| *key == self.key) {
             pins.swap_remove(at);
         }
     }
@@ -153,9 +153,9 @@ mod tests {
     }
 
     #[test]
-    fn a_run_comes_apart_and_together_again() {
+    fn chunks_concatenate_to_the_original_run() {
         let dir = tempfile::tempdir().unwrap();
-        for length in [0, 1, CHUNK, CHUNK + 1, 3 * CHUNK] {
+        for length in [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES] {
             let bytes: Vec<u8> = (0..length).map(|at| (at / 7) as u8).collect();
             let path = dir.path().join("run");
             std::fs::write(&path, &bytes).unwrap();
@@ -164,23 +164,23 @@ mod tests {
                 Content::File { path: path.clone(), bytes: length as u64 },
             ] {
                 let chunks = chunks(Run { family: Family::Data, content });
-                assert_eq!(chunks.len(), length.div_ceil(CHUNK).max(1));
+                assert_eq!(chunks.len(), length.div_ceil(CHUNK_BYTES).max(1));
                 assert_eq!(chunks.concat(), bytes);
             }
-            assert!(!path.exists(), "a file that is sent takes no room");
+            assert!(!path.exists(), "a sent file is deleted");
         }
     }
 
     #[test]
-    fn a_place_is_held_as_long_as_somebody_holds_it() {
+    fn an_index_stays_pinned_until_its_last_pin_is_dropped() {
         let pins = Pins::default();
         assert_eq!(pins.lowest(), None);
-        let first = pins.hold(1, 5);
-        let second = pins.hold(2, 5);
-        let later = pins.hold(3, 9);
+        let first = pins.pin(1, 5);
+        let second = pins.pin(2, 5);
+        let later = pins.pin(3, 9);
         drop(first);
         assert_eq!(pins.lowest(), Some(5));
-        assert!(!pins.holds_for(1) && pins.holds_for(2));
+        assert!(!pins.is_pinned_for(1) && pins.is_pinned_for(2));
         drop(second);
         assert_eq!(pins.lowest(), Some(9));
         drop(later);

@@ -9,56 +9,55 @@ use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::marker;
-use super::staging::Staged;
-use super::temp_dir::{Folder, sync_dir};
+use super::marker::{self, sync_dir};
+use super::temp_dir::SnapshotDir;
 use crate::engine::{Content, Family, Run};
 use crate::rpc::message::SnapshotChunk;
 use crate::types::{Error, Kind, Result};
 use crate::wal::Tag;
 
-/// Runs that a snapshot may have. One is about 64 MiB on disk.
-const RUNS: usize = 1 << 16;
+/// The limit per snapshot. A run is about 64 MiB on disk.
+const MAX_RUNS: usize = 1 << 16;
 
-/// What the folder is called that a replica's snapshot arrives in.
-pub(crate) fn name(tag: Tag) -> String {
+/// The directory name for a replica's incoming snapshot.
+pub(crate) fn dir_name(tag: Tag) -> String {
     format!("in-{}-{}", tag.group.number(), tag.replica)
 }
 
-/// A snapshot, as far as it is here.
-pub(crate) struct Arrival {
+/// A partially received snapshot.
+pub(crate) struct IncomingSnapshot {
     transfer: u64,
-    folder: Option<Folder>,
+    folder: Option<SnapshotDir>,
     memory_bytes: usize,
-    runs: Vec<Arriving>,
+    runs: Vec<IncomingRun>,
     chunks: u32,
     bytes: u64,
     last: Instant,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
-/// A run, as far as it is here.
-struct Arriving {
+/// A partially received run.
+struct IncomingRun {
     family: Family,
     bytes: u64,
-    place: Place,
+    sink: Sink,
 }
 
-enum Place {
+enum Sink {
     File { path: PathBuf, file: File },
     Memory(Vec<u8>),
 }
 
-impl Arrival {
-    /// The beginning of a transfer, into a folder or into memory.
+impl IncomingSnapshot {
+    /// Starts a transfer into a directory, or into memory if there is none.
     pub(crate) fn new(
         transfer: u64,
-        folder: Option<Folder>,
+        folder: Option<SnapshotDir>,
         memory_bytes: usize,
-        place: OwnedSemaphorePermit,
-    ) -> Arrival {
+        permit: OwnedSemaphorePermit,
+    ) -> IncomingSnapshot {
         let last = Instant::now();
-        Arrival {
+        IncomingSnapshot {
             transfer,
             folder,
             memory_bytes,
@@ -66,7 +65,7 @@ impl Arrival {
             chunks: 0,
             bytes: 0,
             last,
-            place,
+            permit,
         }
     }
 
@@ -74,20 +73,20 @@ impl Arrival {
         self.transfer
     }
 
-    /// How long ago the last chunk came.
+    /// The time since the last chunk.
     pub(crate) fn idle(&self) -> Duration {
         self.last.elapsed()
     }
 
-    /// Takes the next chunk. Blocks.
+    /// Stores the next chunk. Blocks.
     ///
     /// # Errors
-    /// As [`Staging::take`](super::staging::Staging::take).
-    pub(crate) fn take(&mut self, chunk: SnapshotChunk) -> Result<()> {
+    /// As [`Staging::receive`](super::staging::Staging::receive).
+    pub(crate) fn receive(&mut self, chunk: SnapshotChunk) -> Result<()> {
         let index = chunk.run as usize;
-        let next_run = index == self.runs.len() && index < RUNS;
+        let next_run = index == self.runs.len() && index < MAX_RUNS;
         if chunk.chunk != self.chunks || !(next_run || index + 1 == self.runs.len()) {
-            return Err(Error::new(Kind::InvalidArgument, "snapshot chunk out of order")
+            return Err(Error::invalid_argument("snapshot chunk out of order")
                 .with("chunk", chunk.chunk)
                 .with("expected", self.chunks)
                 .with("run", chunk.run));
@@ -98,8 +97,8 @@ impl Arrival {
         }
         if next_run {
             let family = if chunk.data_family { Family::Data } else { Family::Meta };
-            let place = self.begin_run()?;
-            self.runs.push(Arriving { family, bytes: 0, place });
+            let sink = self.begin_run()?;
+            self.runs.push(IncomingRun { family, bytes: 0, sink });
         }
         self.bytes += chunk.data.len() as u64;
         let (folder, bytes, limit) = (&self.folder, self.bytes, self.memory_bytes);
@@ -107,48 +106,51 @@ impl Arrival {
             return Err(Error::internal("a snapshot chunk belongs to no run"));
         };
         run.bytes += chunk.data.len() as u64;
-        match &mut run.place {
-            Place::File { path, file } => file
+        match &mut run.sink {
+            Sink::File { path, file } => file
                 .write_all(&chunk.data)
                 .map_err(|error| Error::from(error).with("file", path.display()))?,
-            Place::Memory(_) if folder.is_none() && bytes > limit as u64 => {
+            Sink::Memory(_) if folder.is_none() && bytes > limit as u64 => {
                 return Err(Error::new(Kind::TooLarge, "snapshot is too large for this node")
                     .with("limit", limit));
             }
-            Place::Memory(held) => held.extend_from_slice(&chunk.data),
+            Sink::Memory(data) => data.extend_from_slice(&chunk.data),
         }
         self.chunks += 1;
         self.last = Instant::now();
         Ok(())
     }
 
-    fn begin_run(&self) -> Result<Place> {
-        let Some(folder) = &self.folder else { return Ok(Place::Memory(Vec::new())) };
+    fn begin_run(&self) -> Result<Sink> {
+        let Some(folder) = &self.folder else { return Ok(Sink::Memory(Vec::new())) };
         let path = marker::run_path(folder.path(), self.runs.len());
         let file =
             File::create(&path).map_err(|error| Error::from(error).with("file", path.display()))?;
-        Ok(Place::File { path, file })
+        Ok(Sink::File { path, file })
     }
 
-    /// The whole snapshot, its files synced. Blocks.
+    /// Checks that all chunks arrived, and syncs the files. Blocks.
     ///
     /// # Errors
     /// As [`Staging::complete`](super::staging::Staging::complete).
-    pub(crate) fn complete(self, chunks: u32) -> Result<Staged> {
+    pub(crate) fn complete(
+        self,
+        chunks: u32,
+    ) -> Result<(Option<SnapshotDir>, Vec<Run>, OwnedSemaphorePermit)> {
         if chunks != self.chunks {
-            return Err(Error::new(Kind::InvalidArgument, "chunks of a snapshot are missing")
+            return Err(Error::invalid_argument("chunks of a snapshot are missing")
                 .with("chunks", self.chunks)
                 .with("expected", chunks));
         }
         let mut runs = Vec::with_capacity(self.runs.len());
-        for Arriving { family, bytes, place } in self.runs {
-            let content = match place {
-                Place::File { path, file } => {
+        for IncomingRun { family, bytes, sink } in self.runs {
+            let content = match sink {
+                Sink::File { path, file } => {
                     file.sync_data()
                         .map_err(|error| Error::from(error).with("file", path.display()))?;
                     Content::File { path, bytes }
                 }
-                Place::Memory(held) => Content::Memory(Bytes::from(held)),
+                Sink::Memory(data) => Content::Memory(Bytes::from(data)),
             };
             runs.push(Run { family, content });
         }
@@ -158,6 +160,6 @@ impl Arrival {
                 .and_then(|()| sync_dir(parent))
                 .map_err(|error| Error::from(error).with("directory", folder.path().display()))?;
         }
-        Ok(Staged::new(self.folder, runs, self.place))
+        Ok((self.folder, runs, self.permit))
     }
 }

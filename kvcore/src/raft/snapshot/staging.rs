@@ -7,8 +7,8 @@
 //! state. A crash after it recovers the new state, because opening the replica finds the marker and
 //! installs the same files again.
 //!
-//! A node sends at most two snapshots and receives at most two at a time; a third waits or is told
-//! to retry. Each replica has at most one incoming snapshot until that is installed. Sending is
+//! A node sends at most two snapshots and receives at most two at a time; a third waits or must be
+//! retried. Each replica has at most one incoming snapshot until that is installed. Sending is
 //! rate limited. An in-memory node has no directory: its runs are byte buffers, installed
 //! atomically.
 //!
@@ -28,52 +28,51 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::marker::Mark;
-use super::receiver::{self, Arrival};
-use super::temp_dir::{self, Folder, sync_dir};
+use super::marker::{InstallMarker, sync_dir};
+use super::receiver::{self, IncomingSnapshot};
+use super::temp_dir::{self, SnapshotDir};
 use crate::engine::Run;
 use crate::raft::blocking::{blocking, blocking_in_place};
-use crate::raft::group_lock::{Hold, Holds};
+use crate::raft::group_lock::{GroupLock, GroupLocks};
 use crate::rpc::message;
 use crate::types::os::create_private_dir;
 use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Tag;
 
-/// Snapshots that a node sends at once, and that it takes at once.
-const AT_ONCE: usize = 2;
-/// A snapshot of which nothing has come for so long makes way for another.
-const STALE: Duration = Duration::from_secs(30);
-/// How long a snapshot waits for a place, less than its sender waits for a chunk.
-const PLACE: Duration = Duration::from_secs(20);
+/// The limit on a node's concurrent snapshots, in each direction.
+const MAX_CONCURRENT: usize = 2;
+/// An incoming snapshot that is idle for this long can be evicted.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an incoming snapshot waits for a permit. Below the sender's chunk timeout.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The node's place for snapshots. Cheap to clone; usable from any task.
+/// The node's snapshot staging area. Cheap to clone; usable from any task.
 #[derive(Clone)]
 pub struct Staging(Arc<Inner>);
 
 struct Inner {
     dir: Option<PathBuf>,
-    /// What one arriving snapshot may take in memory, on a node without files.
+    /// The size limit of an incoming snapshot on an in-memory node.
     memory_bytes: usize,
     sending: Arc<Semaphore>,
-    taking: Arc<Semaphore>,
+    receiving: Arc<Semaphore>,
     /// Bytes per second, for all outgoing snapshots and log catch-up together.
     rate: AtomicU64,
     limiter: Mutex<RateLimiter<Instant>>,
-    arriving: Mutex<HashMap<Tag, Arrival>>,
-    /// Replicas of whose snapshot something is at work just now.
+    incoming: Mutex<HashMap<Tag, IncomingSnapshot>>,
+    /// The replicas with a [`Claim`].
     claimed: Mutex<HashSet<Tag>>,
-    /// Groups whose state somebody has open.
-    holds: Holds,
-    /// What is installed, but perhaps not flushed yet.
+    locks: GroupLocks,
+    /// Installed snapshots that may not be flushed yet.
     unflushed: Mutex<Vec<Unflushed>>,
     next: AtomicU64,
-    /// What has been sent of the snapshots on their way out.
+    /// The bytes sent of each outgoing snapshot.
     sent: Mutex<HashMap<GroupId, u64>>,
     received: AtomicU64,
 }
 
-/// The right to work on what arrives for a replica.
+/// Exclusive access to a replica's incoming snapshot.
 struct Claim {
     staging: Staging,
     tag: Tag,
@@ -86,16 +85,15 @@ impl Drop for Claim {
 }
 
 impl Staging {
-    /// A place in a directory, which is made if need be and cleared of what is not marked; or in
-    /// memory, for snapshots of up to `memory_bytes` each. `seed` is a random number: transfers of
-    /// different nodes, and of different lives of a node, must not be taken for each other.
+    /// Creates `dir` if needed and removes snapshots without an install marker. Without `dir`, snapshots of up to
+    /// `memory_bytes` are kept in memory. `seed` must be random, so that transfer ids differ across nodes and restarts.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
     pub fn open(
         dir: Option<PathBuf>,
         memory_bytes: usize,
-        bytes_a_second: u64,
+        bytes_per_second: u64,
         seed: u64,
     ) -> Result<Staging> {
         if let Some(dir) = &dir {
@@ -104,13 +102,13 @@ impl Staging {
         Ok(Staging(Arc::new(Inner {
             dir,
             memory_bytes,
-            sending: Arc::new(Semaphore::new(AT_ONCE)),
-            taking: Arc::new(Semaphore::new(AT_ONCE)),
-            rate: AtomicU64::new(bytes_a_second),
+            sending: Arc::new(Semaphore::new(MAX_CONCURRENT)),
+            receiving: Arc::new(Semaphore::new(MAX_CONCURRENT)),
+            rate: AtomicU64::new(bytes_per_second),
             limiter: Mutex::new(RateLimiter::new(Duration::ZERO)),
-            arriving: Mutex::default(),
+            incoming: Mutex::default(),
             claimed: Mutex::default(),
-            holds: Holds::default(),
+            locks: GroupLocks::default(),
             unflushed: Mutex::default(),
             next: AtomicU64::new(seed),
             sent: Mutex::default(),
@@ -119,11 +117,11 @@ impl Staging {
     }
 
     /// Changes the send rate. Senders that already wait keep their start times.
-    pub fn set_rate(&self, bytes_a_second: u64) {
-        self.0.rate.store(bytes_a_second, Ordering::Relaxed);
+    pub fn set_rate(&self, bytes_per_second: u64) {
+        self.0.rate.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// What has been sent of a group's snapshot that is on its way out, in bytes; 0 if none is.
+    /// The bytes sent of a group's outgoing snapshot; 0 if there is none.
     pub fn sent(&self, group: GroupId) -> u64 {
         self.0.sent.lock().get(&group).copied().unwrap_or(0)
     }
@@ -133,26 +131,29 @@ impl Staging {
         self.0.sending.available_permits() == 0
     }
 
-    /// Bytes of snapshots that have arrived since the node started, wanted or not.
+    /// The snapshot bytes received since startup, including rejected chunks.
     pub fn received(&self) -> u64 {
         self.0.received.load(Ordering::Relaxed)
     }
 
-    /// Takes hold of a group's state, so that nobody else opens or deletes it meanwhile.
+    /// Takes the group lock, which prevents others from opening or deleting the group's state.
     ///
     /// # Errors
-    /// `Unavailable` if somebody has hold of it.
-    pub fn hold(&self, group: GroupId) -> Result<Hold> {
-        self.0.holds.take(group)
+    /// `Unavailable` if the group is locked.
+    pub fn lock_group(&self, group: GroupId) -> Result<GroupLock> {
+        self.0.locks.try_lock(group)
     }
 
-    /// Checks that nobody has hold of any group: whoever still is at work would go on with logs and state that were
-    /// opened anew behind his back.
+    /// Checks that no group is locked. Storage must not be reopened while a task still uses it.
     ///
     /// # Errors
-    /// `Unavailable` naming a group that somebody has hold of.
-    pub fn check_at_rest(&self) -> Result<()> {
-        self.0.holds.check_none()
+    /// `Unavailable`, naming a locked group.
+    pub fn check_unlocked(&self) -> Result<()> {
+        self.0.locks.check_unlocked()
+    }
+
+    fn incoming_dir(&self, tag: Tag) -> Option<PathBuf> {
+        self.0.dir.as_ref().map(|dir| dir.join(receiver::dir_name(tag)))
     }
 
     fn claim(&self, tag: Tag) -> Result<Claim> {
@@ -166,14 +167,14 @@ impl Staging {
         Ok(Claim { staging: self.clone(), tag })
     }
 
-    /// Room to send one snapshot of a group from.
+    /// Reserves a permit and a directory for an outgoing snapshot.
     ///
     /// # Errors
-    /// `Overloaded` if as many are being sent as may be; `StorageFull`, `Internal`.
+    /// `Overloaded` at the concurrency limit; `StorageFull`, `Internal`.
     pub(crate) fn send(&self, group: GroupId) -> Result<Outgoing> {
         let permit = Arc::clone(&self.0.sending).try_acquire_owned().map_err(|_| {
             Error::new(Kind::Overloaded, "too many concurrent outgoing snapshots")
-                .with("limit", AT_ONCE)
+                .with("limit", MAX_CONCURRENT)
         })?;
         let transfer = self.0.next.fetch_add(1, Ordering::Relaxed);
         let dir = self.0.dir.as_ref().map(|dir| dir.join(format!("out-{transfer:016x}")));
@@ -181,12 +182,12 @@ impl Staging {
             blocking_in_place(|| create_private_dir(dir))
                 .map_err(|error| Error::from(error).with("dir", dir.display()))?;
         }
-        let (staging, dir) = (self.clone(), dir.map(Folder::new));
+        let (staging, dir) = (self.clone(), dir.map(SnapshotDir::new));
         Ok(Outgoing { staging, group, transfer, dir, _permit: permit })
     }
 
-    /// Returns when that many bytes may be sent.
-    pub(crate) async fn pace(&self, bytes: usize) {
+    /// Waits until the rate limit allows sending `bytes`.
+    pub(crate) async fn throttle(&self, bytes: usize) {
         let cost = transfer_time(bytes as u64, self.0.rate.load(Ordering::Relaxed));
         let start = {
             let (mut limiter, now) = (self.0.limiter.lock(), Instant::now());
@@ -197,60 +198,66 @@ impl Staging {
         tokio::time::sleep_until(start).await;
     }
 
-    /// Takes one chunk of a replica's snapshot; it is in its file when this returns, though not synced.
+    /// Writes one chunk of a replica's snapshot, without syncing.
     ///
     /// # Errors
-    /// `Unavailable` while one that has arrived is being installed; `Overloaded` if as many arrive as
-    /// may; `InvalidArgument` for a chunk out of order; `Corruption` for a damaged one; `TooLarge`,
-    /// `StorageFull`, `Internal`. The transfer has failed then, but no other that came after it.
-    pub(crate) async fn take(&self, tag: Tag, chunk: message::SnapshotChunk) -> Result<()> {
+    /// `Unavailable` during an install; `Overloaded` at the concurrency limit; `InvalidArgument` for a chunk out
+    /// of order; `Corruption`, `TooLarge`, `StorageFull`, `Internal`. An error fails this transfer, but no later one.
+    pub(crate) async fn receive(&self, tag: Tag, chunk: message::SnapshotChunk) -> Result<()> {
         self.0.received.fetch_add(chunk.data.len() as u64, Ordering::Relaxed);
         let (claim, known) = self.resume(tag, chunk.transfer, chunk.chunk == 0)?;
-        let place = match &known {
-            None if chunk.chunk == 0 => Some(self.place().await?),
+        let permit = match &known {
+            None if chunk.chunk == 0 => Some(self.acquire_permit().await?),
             _ => None,
         };
         let staging = self.clone();
         blocking(move || {
-            let mut arrival = match (known, place) {
-                (Some(arrival), _) => arrival,
-                (None, Some(place)) => staging.begin(tag, chunk.transfer, place)?,
+            let mut incoming = match (known, permit) {
+                (Some(incoming), _) => incoming,
+                (None, Some(permit)) => staging.begin(tag, chunk.transfer, permit)?,
                 (None, None) => {
-                    return Err(Error::new(Kind::InvalidArgument, "snapshot chunk out of order")
+                    return Err(Error::invalid_argument("snapshot chunk out of order")
                         .with("group", tag.group)
                         .with("chunk", chunk.chunk));
                 }
             };
-            arrival.take(chunk)?;
-            staging.0.arriving.lock().insert(tag, arrival);
+            incoming.receive(chunk)?;
+            staging.0.incoming.lock().insert(tag, incoming);
             drop(claim);
             Ok(())
         })
         .await
     }
 
-    /// What has arrived of a transfer so far, and the right to go on with it. One that begins takes the place of
-    /// any other; what comes late of one that was given up does not.
-    fn resume(&self, tag: Tag, transfer: u64, begins: bool) -> Result<(Claim, Option<Arrival>)> {
+    /// Claims a transfer and returns its received part. A new transfer replaces any other; a late chunk of an
+    /// abandoned one does not.
+    fn resume(
+        &self,
+        tag: Tag,
+        transfer: u64,
+        begins: bool,
+    ) -> Result<(Claim, Option<IncomingSnapshot>)> {
         let (claim, known) = {
-            let mut arriving = self.0.arriving.lock();
-            let known = arriving.get(&tag).map(Arrival::transfer);
+            let mut incoming = self.0.incoming.lock();
+            let known = incoming.get(&tag).map(IncomingSnapshot::transfer);
             if !begins && known.is_some_and(|known| known != transfer) {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
-                    "another snapshot is being received",
-                )
-                .with("group", tag.group));
+                return Err(Error::invalid_argument("another snapshot is being received")
+                    .with("group", tag.group));
             }
-            (self.claim(tag)?, arriving.remove(&tag))
+            (self.claim(tag)?, incoming.remove(&tag))
         };
-        Ok((claim, known.filter(|arrival| arrival.transfer() == transfer)))
+        Ok((claim, known.filter(|incoming| incoming.transfer() == transfer)))
     }
 
-    fn begin(&self, tag: Tag, transfer: u64, place: OwnedSemaphorePermit) -> Result<Arrival> {
-        let dir = self.0.dir.as_ref().map(|dir| dir.join(receiver::name(tag)));
+    fn begin(
+        &self,
+        tag: Tag,
+        transfer: u64,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<IncomingSnapshot> {
+        let dir = self.incoming_dir(tag);
         if let Some(dir) = &dir {
-            if dir.join(Mark::NAME).exists() {
+            if dir.join(InstallMarker::NAME).exists() {
                 return Err(Error::new(Kind::Unavailable, "a snapshot is being installed")
                     .with("group", tag.group));
             }
@@ -258,84 +265,82 @@ impl Staging {
                 .and_then(|()| create_private_dir(dir))
                 .map_err(|error| Error::from(error).with("directory", dir.display()))?;
         }
-        Ok(Arrival::new(transfer, dir.map(Folder::new), self.0.memory_bytes, place))
+        Ok(IncomingSnapshot::new(transfer, dir.map(SnapshotDir::new), self.0.memory_bytes, permit))
     }
 
-    /// A place for one more snapshot. It is waited for: what the sender has made by now would be made in
-    /// vain otherwise.
-    async fn place(&self) -> Result<OwnedSemaphorePermit> {
-        // One whose sender is gone takes up a place for nothing.
-        self.0.arriving.lock().retain(|_, arrival| arrival.idle() < STALE);
-        let place = Arc::clone(&self.0.taking).acquire_owned();
+    /// Waits for a permit, because failing immediately would waste the sender's export.
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit> {
+        // Frees the permits of abandoned transfers.
+        self.0.incoming.lock().retain(|_, incoming| incoming.idle() < IDLE_TIMEOUT);
+        let permit = Arc::clone(&self.0.receiving).acquire_owned();
         let full = || {
             Error::new(Kind::Overloaded, "too many concurrent incoming snapshots")
-                .with("limit", AT_ONCE)
+                .with("limit", MAX_CONCURRENT)
         };
-        let place = tokio::time::timeout(PLACE, place).await.map_err(|_| full())?;
-        place.map_err(|_| full())
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, permit).await.map_err(|_| full())?;
+        permit.map_err(|_| full())
     }
 
-    /// All of a snapshot, now that every chunk of it was taken; its files are synced.
+    /// Finishes a transfer after its last chunk, and syncs its files.
     ///
     /// # Errors
-    /// `InvalidArgument` if chunks are missing; `Unavailable` while one that has arrived is being
-    /// installed; `StorageFull`, `Internal`.
+    /// `InvalidArgument` if chunks are missing; `Unavailable` during an install; `StorageFull`, `Internal`.
     pub(crate) async fn complete(&self, tag: Tag, transfer: u64, chunks: u32) -> Result<Staged> {
-        let (claim, arrival) = self.resume(tag, transfer, chunks == 0)?;
-        let place = match &arrival {
-            None if chunks == 0 => Some(self.place().await?),
+        let (claim, incoming) = self.resume(tag, transfer, chunks == 0)?;
+        let permit = match &incoming {
+            None if chunks == 0 => Some(self.acquire_permit().await?),
             _ => None,
         };
         let staging = self.clone();
         blocking(move || {
-            let staged = match (arrival, place) {
-                (Some(arrival), _) => arrival.complete(chunks)?,
-                (None, Some(place)) => staging.begin(tag, transfer, place)?.complete(chunks)?,
+            let (folder, runs, permit) = match (incoming, permit) {
+                (Some(incoming), _) => incoming.complete(chunks)?,
+                (None, Some(permit)) => staging.begin(tag, transfer, permit)?.complete(chunks)?,
                 (None, None) => {
-                    return Err(Error::new(Kind::InvalidArgument, "no such snapshot was received")
+                    return Err(Error::invalid_argument("no such snapshot was received")
                         .with("group", tag.group));
                 }
             };
-            Ok(Staged { _claim: Some(claim), ..staged })
+            Ok(Staged { folder, runs, _permit: Some(permit), _claim: Some(claim) })
         })
         .await
     }
 
-    /// What is marked to be installed as the state of a replica, after a crash in the middle of it.
+    /// The replica's snapshot whose install was interrupted by a crash, if any.
     ///
     /// # Errors
-    /// `Corruption` if the mark is damaged; `Internal`.
-    pub(crate) fn marked(&self, tag: Tag) -> Result<Option<(Mark, Staged)>> {
-        let Some(dir) = self.0.dir.as_ref().map(|dir| dir.join(receiver::name(tag))) else {
+    /// `Corruption` if the marker is corrupt; `Internal`.
+    pub(crate) fn interrupted_install(&self, tag: Tag) -> Result<Option<(InstallMarker, Staged)>> {
+        let Some(dir) = self.incoming_dir(tag) else {
             return Ok(None);
         };
-        let Some(mark) = Mark::read(&dir)? else { return Ok(None) };
-        // Its name may not be on disk yet, if the crash came right after it was given.
+        let Some(marker) = InstallMarker::read(&dir)? else { return Ok(None) };
+        // The marker's rename may not be durable yet.
         sync_dir(&dir).map_err(|error| Error::from(error).with("directory", dir.display()))?;
-        let runs = mark.runs(&dir);
-        let folder = Some(Folder::marked(dir));
-        Ok(Some((mark, Staged { folder, runs, _place: None, _claim: None })))
+        let runs = marker.runs(&dir);
+        let folder = Some(SnapshotDir::marked(dir));
+        Ok(Some((marker, Staged { folder, runs, _permit: None, _claim: None })))
     }
 
-    /// Takes in what is installed but not flushed. Its mark stays until [`settle`](Staging::settle), so that it
-    /// is installed again after a crash; and as long no other snapshot for the replica is taken.
+    /// Keeps an installed but unflushed snapshot until [`flush_installed`](Staging::flush_installed), so that it is reinstalled
+    /// after a crash. Until then the replica accepts no other snapshot.
     pub(crate) fn flush_later(&self, staged: Staged) {
         if let Staged { folder: Some(folder), _claim: claim, .. } = staged {
             self.0.unflushed.lock().push(Unflushed { folder, _claim: claim });
         }
     }
 
-    /// Whether something is installed that may not be flushed yet.
-    pub fn unsettled(&self) -> bool {
+    /// Whether an installed snapshot may be unflushed.
+    pub fn has_unflushed(&self) -> bool {
         !self.0.unflushed.lock().is_empty()
     }
 
-    /// Flushes the engine, and does away with the files of all that was installed before. One flush for many: each
-    /// leaves a file behind that must be merged with everything else. Blocks.
+    /// Flushes the engine and deletes the files of all snapshots installed so far. They share one flush, because
+    /// each flush creates a file that must be compacted. Blocks.
     ///
     /// # Errors
-    /// Those of `flush`, and everything stays as it is; `Internal`.
-    pub fn settle(&self, flush: impl FnOnce() -> Result<()>) -> Result<()> {
+    /// The error of `flush`, in which case nothing is deleted; `Internal`.
+    pub fn flush_installed(&self, flush: impl FnOnce() -> Result<()>) -> Result<()> {
         let mut installed = std::mem::take(&mut *self.0.unflushed.lock());
         if let Err(error) = flush() {
             self.0.unflushed.lock().append(&mut installed);
@@ -345,19 +350,19 @@ impl Staging {
         removed.fold(Ok(()), Result::and)
     }
 
-    /// Forgets what is installed and not flushed: the engine has lost it. The marks stay, for whoever opens the
-    /// replicas next.
+    /// Drops the unflushed installs after the engine has lost them. Their markers stay, so reopening a replica
+    /// reinstalls its snapshot.
     pub fn lost(&self) {
         drop(std::mem::take(&mut *self.0.unflushed.lock()));
     }
 
-    /// Removes what has arrived for a replica that has left, marked or not. Blocks.
+    /// Deletes the incoming snapshot of a removed replica, even if it has a marker. Blocks.
     ///
     /// # Errors
     /// `Internal`.
     pub fn forget(&self, tag: Tag) -> Result<()> {
-        drop(self.0.arriving.lock().remove(&tag));
-        let Some(dir) = self.0.dir.as_ref().map(|dir| dir.join(receiver::name(tag))) else {
+        drop(self.0.incoming.lock().remove(&tag));
+        let Some(dir) = self.incoming_dir(tag) else {
             return Ok(());
         };
         blocking_in_place(|| temp_dir::remove_marked(&dir))
@@ -365,7 +370,7 @@ impl Staging {
     }
 }
 
-/// Makes the directory, durably, and removes what a crash left in it unmarked.
+/// Durably creates the directory, and removes leftover snapshots that have no marker.
 fn prepare(dir: &Path) -> std::io::Result<()> {
     if !dir.is_dir() {
         create_private_dir(dir)?;
@@ -375,34 +380,34 @@ fn prepare(dir: &Path) -> std::io::Result<()> {
     }
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if temp_dir::is_snapshot(&path) && !path.join(Mark::NAME).exists() {
+        if temp_dir::is_snapshot(&path) && !path.join(InstallMarker::NAME).exists() {
             fs::remove_dir_all(&path)?;
         }
     }
     Ok(())
 }
 
-/// Room to send one snapshot from.
+/// The permit and directory of an outgoing snapshot.
 pub(crate) struct Outgoing {
     staging: Staging,
     group: GroupId,
     transfer: u64,
-    dir: Option<Folder>,
+    dir: Option<SnapshotDir>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Outgoing {
-    /// What tells this transfer from all others.
+    /// The unique transfer id.
     pub(crate) fn transfer(&self) -> u64 {
         self.transfer
     }
 
-    /// Takes note that so many bytes of it have arrived on the other side.
+    /// Records `bytes` as acknowledged by the receiver.
     pub(crate) fn count(&self, bytes: usize) {
         *self.staging.0.sent.lock().entry(self.group).or_default() += bytes as u64;
     }
 
-    /// Where the files of the snapshot go; of no account to an engine in memory.
+    /// The export directory. An in-memory engine ignores it.
     pub(crate) fn dir(&self) -> PathBuf {
         self.dir.as_ref().map(|folder| folder.path().to_owned()).unwrap_or_default()
     }
@@ -414,64 +419,54 @@ impl Drop for Outgoing {
     }
 }
 
-/// The files of a snapshot that is installed, while they are still needed.
+/// The files of an installed snapshot, kept until the next flush.
 struct Unflushed {
-    folder: Folder,
-    /// Dropped after the folder, so that no other one begins in it before.
+    folder: SnapshotDir,
+    /// Dropped after the directory, so that no new transfer starts in it earlier.
     _claim: Option<Claim>,
 }
 
-/// A snapshot that has arrived as a whole. Dropped without having been installed, it is removed, unless
-/// it is marked.
+/// A fully received snapshot. Its files are removed on drop, unless it has an install marker.
 pub struct Staged {
-    // Dropped in this order: the next one may come when nothing of this one is left.
-    folder: Option<Folder>,
+    // Drop order matters: the files must be gone before the next transfer can start.
+    folder: Option<SnapshotDir>,
     runs: Vec<Run>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
     _claim: Option<Claim>,
 }
 
 impl Staged {
-    pub(crate) fn new(
-        folder: Option<Folder>,
-        runs: Vec<Run>,
-        place: OwnedSemaphorePermit,
-    ) -> Staged {
-        Staged { folder, runs, _place: Some(place), _claim: None }
-    }
-
-    /// What has arrived.
     pub(crate) fn runs(&self) -> &[Run] {
         &self.runs
     }
 
-    /// Writes down that this is to be installed: from here on a crash leads to the new state.
+    /// Writes the install marker. From then on, crash recovery yields the new state.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
-    pub(crate) fn mark(&self, mark: &Mark) -> Result<()> {
+    pub(crate) fn write_marker(&self, marker: &InstallMarker) -> Result<()> {
         let Some(folder) = &self.folder else { return Ok(()) };
-        // Whether or not all of it succeeds, the mark may be there from now on.
+        // The marker may exist even if the write fails.
         folder.keep();
-        mark.write(folder.path())
+        marker.write(folder.path())
     }
 
-    /// What an installation failed with. What has arrived damaged is no damage to the replica as long as its old
-    /// state was left alone: it goes on with that, and gets another snapshot.
-    pub(crate) fn refuse(&self, error: Error) -> Error {
-        let damaged = error.kind() == Kind::Corruption || error.is_unreadable();
-        if !damaged || self.folder.as_ref().is_some_and(Folder::is_kept) {
+    /// Maps an install error. A corrupt snapshot does not count as replica corruption while the old state is
+    /// untouched: the replica keeps that state and gets another snapshot.
+    pub(crate) fn map_install_error(&self, error: Error) -> Error {
+        let corrupt = error.kind() == Kind::Corruption || error.is_unreadable();
+        if !corrupt || self.folder.as_ref().is_some_and(SnapshotDir::is_kept) {
             return error;
         }
         Error::internal("a received snapshot cannot be installed").because(error)
     }
 
-    /// It is installed, durably: the files can go.
+    /// Deletes the files, once the install is durable.
     ///
     /// # Errors
     /// `Internal`.
     pub(crate) fn installed(self) -> Result<()> {
-        self.folder.as_ref().map_or(Ok(()), Folder::remove_marked)
+        self.folder.as_ref().map_or(Ok(()), SnapshotDir::remove_marked)
     }
 }
 

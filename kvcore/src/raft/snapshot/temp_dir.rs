@@ -1,16 +1,12 @@
 //! Temporary snapshot directories, removed on drop unless they contain an install marker.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::marker::Mark;
+use super::marker::{InstallMarker, sync_dir};
 use crate::raft::blocking::blocking_in_place;
 use crate::types::{Error, Result};
-
-pub(crate) fn sync_dir(dir: &Path) -> std::io::Result<()> {
-    File::open(dir)?.sync_all()
-}
 
 /// Whether this is a directory with the name of an incoming or outgoing snapshot. Any other is left alone.
 pub(crate) fn is_snapshot(path: &Path) -> bool {
@@ -25,7 +21,7 @@ pub(crate) fn is_snapshot(path: &Path) -> bool {
     ours && path.is_dir()
 }
 
-/// Removes a folder if it is there.
+/// Removes a directory if it exists.
 pub(crate) fn remove(dir: &Path) -> std::io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
@@ -33,9 +29,9 @@ pub(crate) fn remove(dir: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Removes a folder, the mark durably before the files that it speaks of.
+/// Durably removes the install marker, and then the directory.
 pub(crate) fn remove_marked(dir: &Path) -> std::io::Result<()> {
-    match fs::remove_file(dir.join(Mark::NAME)) {
+    match fs::remove_file(dir.join(InstallMarker::NAME)) {
         Ok(()) => sync_dir(dir)?,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
@@ -43,29 +39,28 @@ pub(crate) fn remove_marked(dir: &Path) -> std::io::Result<()> {
     remove(dir)
 }
 
-/// A folder that is removed when it is dropped. What a crash leaves is removed at the next start.
-pub(crate) struct Folder {
+/// A directory that is removed on drop, or at the next start after a crash.
+pub(crate) struct SnapshotDir {
     path: PathBuf,
     keep: AtomicBool,
 }
 
-impl Folder {
-    /// A folder that is there or is about to be.
-    pub(crate) fn new(path: PathBuf) -> Folder {
-        Folder { path, keep: AtomicBool::new(false) }
+impl SnapshotDir {
+    /// Does not create the directory.
+    pub(crate) fn new(path: PathBuf) -> SnapshotDir {
+        SnapshotDir { path, keep: AtomicBool::new(false) }
     }
 
-    /// One with a mark, which stays until [`remove_marked`](Folder::remove_marked).
-    pub(crate) fn marked(path: PathBuf) -> Folder {
-        Folder { path, keep: AtomicBool::new(true) }
+    /// A directory with an install marker, kept until [`remove_marked`](SnapshotDir::remove_marked).
+    pub(crate) fn marked(path: PathBuf) -> SnapshotDir {
+        SnapshotDir { path, keep: AtomicBool::new(true) }
     }
 
-    /// From now on it stays, whatever becomes of this.
+    /// Disables removal on drop.
     pub(crate) fn keep(&self) {
         self.keep.store(true, Ordering::Release);
     }
 
-    /// Whether it stays.
     pub(crate) fn is_kept(&self) -> bool {
         self.keep.load(Ordering::Acquire)
     }
@@ -74,7 +69,7 @@ impl Folder {
         &self.path
     }
 
-    /// Removes it with its mark.
+    /// Removes the directory and its marker.
     ///
     /// # Errors
     /// `Internal`.
@@ -84,7 +79,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for SnapshotDir {
     fn drop(&mut self) {
         if self.is_kept() {
             return;

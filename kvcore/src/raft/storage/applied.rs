@@ -9,7 +9,7 @@ use crate::raft::types::{SnapshotMeta, StoredMembership, log_id, position};
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Position;
 
-/// How far a group has been applied, as stored beside its data.
+/// A group's last applied position and membership, stored with its data.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Applied {
     pub(crate) position: Option<Position>,
@@ -18,7 +18,7 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
-    /// What was found in the engine; nothing has been applied where there is nothing.
+    /// Decodes the stored record. A missing record means that nothing was applied.
     pub(crate) fn stored(found: Option<Bytes>) -> Result<Applied> {
         found.map_or_else(|| Ok(Applied::default()), |bytes| Applied::decode(&bytes))
     }
@@ -59,10 +59,10 @@ impl Applied {
     }
 }
 
-/// How far a replica's state is on disk, which may be less than what it has applied.
+/// The record as of the last engine flush, which may be behind the current one.
 ///
 /// # Errors
-/// `Corruption` for what does not parse; the engine's own.
+/// `Corruption` if it is malformed, or the engine's error.
 pub(crate) fn persisted(engine: &dyn Engine, group: GroupId) -> Result<Applied> {
     Applied::stored(engine.get_persisted(Family::Meta, &keys::applied(group))?)
 }

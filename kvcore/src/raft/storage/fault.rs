@@ -10,40 +10,37 @@ use std::sync::{Arc, OnceLock};
 use crate::raft::types::to_io;
 use crate::types::{Error, Kind};
 
-/// Notes the first damage that a replica's storage reports, and the first refusal to read. Cheap to clone;
-/// clones share it.
+/// The first corruption and the first read error of a replica's storage. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Fault(Arc<Noted>);
+pub(crate) struct Fault(Arc<Inner>);
 
 #[derive(Default)]
-struct Noted {
-    damage: OnceLock<String>,
+struct Inner {
+    corruption: OnceLock<String>,
     unreadable: OnceLock<String>,
 }
 
 impl Fault {
-    /// An error on its way to openraft.
-    pub(crate) fn pass(&self, error: Error) -> io::Error {
-        self.note(&error);
+    /// Records an error and converts it for openraft.
+    pub(crate) fn record_io(&self, error: Error) -> io::Error {
+        self.record(&error);
         to_io(error)
     }
 
-    /// Notes an error, if it is one of these.
-    pub(crate) fn note(&self, error: &Error) {
-        // Only the first counts: what follows is likely its consequence.
+    /// Records corruption or a read error; ignores other errors.
+    pub(crate) fn record(&self, error: &Error) {
+        // Later errors are probably consequences of the first.
         if error.kind() == Kind::Corruption {
-            self.0.damage.get_or_init(|| error.to_string());
+            self.0.corruption.get_or_init(|| error.to_string());
         } else if error.is_unreadable() {
             self.0.unreadable.get_or_init(|| error.to_string());
         }
     }
 
-    /// The damage, if there is any.
-    pub(crate) fn damage(&self) -> Option<Error> {
-        self.0.damage.get().map(|what| Error::new(Kind::Corruption, what.clone()))
+    pub(crate) fn corruption(&self) -> Option<Error> {
+        self.0.corruption.get().map(|what| Error::new(Kind::Corruption, what.clone()))
     }
 
-    /// What the disk refused to read, if it did.
     pub(crate) fn unreadable(&self) -> Option<Error> {
         self.0.unreadable.get().map(|what| Error::internal(what.clone()).unreadable())
     }

@@ -8,29 +8,26 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts the states that a replica's part of the engine has held, and the times between two of them: even while
-/// one is whole. Cheap to clone; clones share it.
+/// The sequence number: odd while the state is being replaced. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Generation(Arc<AtomicU64>);
 
 impl Generation {
-    /// The number of the state, if it is whole.
-    pub(crate) fn whole(&self) -> Option<u64> {
+    /// The sequence number, unless a write is in progress.
+    pub(crate) fn stable(&self) -> Option<u64> {
         let number = self.0.load(Ordering::SeqCst);
         number.is_multiple_of(2).then_some(number)
     }
 
-    /// Begins to replace the state. It is not whole until that is [done](Generation::replaced), however often it
-    /// is begun anew meanwhile.
-    pub(crate) fn replace(&self) {
-        if self.whole().is_some() {
+    /// Marks a write as in progress until [`end_write`](Generation::end_write). Idempotent.
+    pub(crate) fn begin_write(&self) {
+        if self.stable().is_some() {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    /// Says that the state is whole again.
-    pub(crate) fn replaced(&self) {
-        if self.whole().is_none() {
+    pub(crate) fn end_write(&self) {
+        if self.stable().is_none() {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -41,16 +38,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_is_not_whole_until_it_is_replaced_and_is_another_one_then() {
+    fn the_generation_is_unstable_during_a_write_and_differs_after_it() {
         let generation = Generation::default();
-        let first = generation.whole();
+        let first = generation.stable();
         assert!(first.is_some());
-        generation.replace();
-        assert_eq!(generation.whole(), None);
-        generation.replace();
-        assert_eq!(generation.whole(), None, "begun anew, not done");
-        generation.replaced();
-        assert!(generation.whole().is_some());
-        assert_ne!(generation.whole(), first);
+        generation.begin_write();
+        assert_eq!(generation.stable(), None);
+        generation.begin_write();
+        assert_eq!(generation.stable(), None, "still in progress");
+        generation.end_write();
+        assert!(generation.stable().is_some());
+        assert_ne!(generation.stable(), first);
     }
 }

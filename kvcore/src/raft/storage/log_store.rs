@@ -18,18 +18,19 @@ use openraft::{OptionalSend, RaftLogReader};
 
 use super::fault::Fault;
 use super::memory_log::MemoryLog;
+pub use super::memory_log::Weight;
 use crate::raft::blocking::blocking_in_place;
 use crate::raft::election_backoff::ElectionBackoff;
-use crate::raft::group_lock::Hold;
+use crate::raft::group_lock::GroupLock;
 use crate::raft::membership;
 use crate::raft::types::{Consensus, LeaderId, LogEntry, LogId, Payload, Vote, log_id, position};
-use crate::types::{Bug, Error, Kind, Result, planted};
+use crate::types::{Bug, Error, Kind, Result, injected};
 use crate::wal::{Log, Position, Record, State};
 
 /// The most one read of the log returns, so that a lagging follower does not cost a gigabyte.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-/// About how many bytes of entries are read to be applied, and are applied, at a time: what has gathered
-/// may be as much as the log holds, in each of the groups of a node. One entry is taken whatever its size.
+/// The approximate bytes of entries read and applied at a time, at least one entry. Each group's backlog may be
+/// as large as its log.
 pub(crate) const APPLY_BYTES: usize = 1024 * 1024;
 
 const BLANK: u8 = 0;
@@ -39,42 +40,40 @@ const MEMBERSHIP: u8 = 2;
 /// A group's log. Cheap to clone; all clones are the same log.
 #[derive(Clone)]
 pub struct LogStore {
-    place: Place,
+    backend: Backend,
     fault: Fault,
     /// The highest term of a vote that is stored or being stored.
     term: Arc<AtomicU64>,
     backoff: ElectionBackoff,
-    /// With who writes: nobody else is to begin a vote or an entry while that one may be about to.
-    _hold: Option<Hold>,
+    /// Held by the writer, so that no other replica writes a vote or an entry concurrently.
+    _lock: Option<GroupLock>,
 }
 
-/// Where a group's log is kept.
 #[derive(Clone)]
-enum Place {
-    /// On the node's shared segment log.
+enum Backend {
+    /// The node's shared WAL.
     Disk(Log),
-    /// In memory, gone with the process.
     Memory(MemoryLog),
 }
 
 impl LogStore {
-    /// A log on the node's shared segment log.
+    /// A log in the node's shared WAL.
     pub fn disk(log: Log) -> LogStore {
-        LogStore::of(Place::Disk(log))
+        LogStore::new(Backend::Disk(log))
     }
 
-    /// A log that goes with the process.
+    /// A volatile log.
     pub fn memory(log: MemoryLog) -> LogStore {
-        LogStore::of(Place::Memory(log))
+        LogStore::new(Backend::Memory(log))
     }
 
-    fn of(place: Place) -> LogStore {
+    fn new(backend: Backend) -> LogStore {
         let (fault, backoff) = (Fault::default(), ElectionBackoff::default());
-        LogStore { place, fault, term: Arc::default(), backoff, _hold: None }
+        LogStore { backend, fault, term: Arc::default(), backoff, _lock: None }
     }
 
     /// Raises [`highest_term`](LogStore::highest_term).
-    pub(crate) fn note_vote(&self, vote: &Vote) {
+    pub(crate) fn record_vote(&self, vote: &Vote) {
         self.term.fetch_max(vote.leader_id.term, Ordering::SeqCst);
     }
 
@@ -88,45 +87,42 @@ impl LogStore {
         &self.backoff
     }
 
-    /// The same for who writes, with the right to.
-    pub(crate) fn held(self, hold: Hold) -> LogStore {
-        LogStore { _hold: Some(hold), ..self }
+    pub(crate) fn with_lock(self, lock: GroupLock) -> LogStore {
+        LogStore { _lock: Some(lock), ..self }
     }
 
-    /// Where damage to the log is noted.
     pub(crate) fn fault(&self) -> Fault {
         self.fault.clone()
     }
 
     pub(crate) fn state(&self) -> State {
-        match &self.place {
-            Place::Disk(log) => log.state(),
-            Place::Memory(log) => log.state(),
+        match &self.backend {
+            Backend::Disk(log) => log.state(),
+            Backend::Memory(log) => log.state(),
         }
     }
 
-    /// What the log takes, for whoever trims logs to a budget.
+    /// The size of the log.
     pub fn weight(&self) -> Weight {
-        match &self.place {
-            Place::Disk(log) => Weight { bytes: log.live_bytes(), entries: log.entries() },
-            Place::Memory(log) => log.weight(),
+        match &self.backend {
+            Backend::Disk(log) => Weight { bytes: log.live_bytes(), entries: log.entries() },
+            Backend::Memory(log) => log.weight(),
         }
     }
 
-    /// The last index up to which the log can be purged so that the entries behind it still weigh that
-    /// many bytes; nothing if there is none.
+    /// The highest index, if any, that can be purged while keeping `keep_bytes` of entries.
     pub(crate) fn purgeable(&self, keep_bytes: u64) -> Option<u64> {
-        match &self.place {
-            Place::Disk(log) => log.purgeable(keep_bytes),
-            Place::Memory(log) => log.purgeable(keep_bytes),
+        match &self.backend {
+            Backend::Disk(log) => log.purgeable(keep_bytes),
+            Backend::Memory(log) => log.purgeable(keep_bytes),
         }
     }
 
-    /// How far the log should be purged to be rid of entries that cannot be read.
+    /// The index to purge up to in order to drop the unreadable entries.
     pub(crate) fn unreadable(&self) -> Option<u64> {
-        match &self.place {
-            Place::Disk(log) => log.unreadable(),
-            Place::Memory(_) => None,
+        match &self.backend {
+            Backend::Disk(log) => log.unreadable(),
+            Backend::Memory(_) => None,
         }
     }
 
@@ -141,33 +137,33 @@ impl LogStore {
         self.state().last.is_some()
     }
 
-    /// Removes the log for good: its replica is gone.
+    /// Deletes the log of a removed replica.
     ///
     /// # Errors
     /// As the log's writer: `StorageFull`, `Closed`, `Internal`.
     pub async fn remove(&self) -> Result<()> {
-        let Place::Disk(log) = &self.place else { return Ok(()) };
+        let Backend::Disk(log) = &self.backend else { return Ok(()) };
         let (done, synced) = synced();
         log.remove(done);
         wait(synced).await
     }
 
     fn read(&self, from: u64, to: u64, limit_bytes: usize) -> Result<Vec<LogEntry>> {
-        let records = match &self.place {
-            Place::Disk(log) => match log.read_cached(from..to, limit_bytes) {
+        let records = match &self.backend {
+            Backend::Disk(log) => match log.read_cached(from..to, limit_bytes) {
                 Some(records) => records,
                 None => blocking_in_place(|| log.read(from..to, limit_bytes))?,
             },
-            Place::Memory(log) => log.read(from..to, limit_bytes),
+            Backend::Memory(log) => log.read(from..to, limit_bytes),
         };
         records.into_iter().map(entry).collect()
     }
 
-    /// The next entries to apply. If they go on from others the first must be there, or it would be left out.
-    fn portion(&self, from: u64, to: u64, go_on: bool) -> Result<Vec<LogEntry>> {
+    /// The next entries to apply. If `contiguous`, they must start at `from`, so that none is skipped.
+    fn read_batch(&self, from: u64, to: u64, contiguous: bool) -> Result<Vec<LogEntry>> {
         let entries = self.read(from, to, APPLY_BYTES)?;
         match entries.first().map(|entry| entry.log_id.index) {
-            Some(found) if go_on && found != from => Err(purged(from).with("found", found)),
+            Some(found) if contiguous && found != from => Err(purged(from).with("found", found)),
             _ => Ok(entries),
         }
     }
@@ -178,14 +174,14 @@ impl LogStore {
         range: impl RangeBounds<u64>,
     ) -> impl Stream<Item = io::Result<LogEntry>> {
         let (first, to) = bounds(&range);
-        let portions = stream::try_unfold((self.clone(), first), move |(log, from)| async move {
-            let entries = log.portion(from, to, from != first);
-            let entries = entries.map_err(|error| log.fault.pass(error))?;
+        let batches = stream::try_unfold((self.clone(), first), move |(log, from)| async move {
+            let entries = log.read_batch(from, to, from != first);
+            let entries = entries.map_err(|error| log.fault.record_io(error))?;
             let Some(last) = entries.last() else { return Ok::<_, io::Error>(None) };
             let next = last.log_id.index + 1;
             Ok(Some((stream::iter(entries.into_iter().map(Ok)), (log, next))))
         });
-        portions.try_flatten()
+        batches.try_flatten()
     }
 
     /// Restores the payloads that `entries_stream` left out, reading [`APPLY_BYTES`] at a time.
@@ -204,9 +200,9 @@ impl LogStore {
             if let Some(read) = loaded.find(same) {
                 return Ok((read, extra));
             }
-            let portion = self.read(index, index.saturating_add(count), APPLY_BYTES);
-            loaded = portion.map_err(|error| self.fault.pass(error))?.into_iter();
-            Ok((loaded.find(same).ok_or_else(|| self.fault.pass(purged(index)))?, extra))
+            let batch = self.read(index, index.saturating_add(count), APPLY_BYTES);
+            loaded = batch.map_err(|error| self.fault.record_io(error))?.into_iter();
+            Ok((loaded.find(same).ok_or_else(|| self.fault.record_io(purged(index)))?, extra))
         })
     }
 
@@ -215,22 +211,13 @@ impl LogStore {
     }
 }
 
-/// What a log takes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weight {
-    /// Bytes of its records.
-    pub bytes: u64,
-    /// Its entries.
-    pub entries: u64,
-}
-
 type Synced = tokio::sync::oneshot::Receiver<Result<()>>;
 
 fn synced() -> (crate::wal::Done, Synced) {
-    let (tell, synced) = tokio::sync::oneshot::channel();
+    let (tx, synced) = tokio::sync::oneshot::channel();
     let done = Box::new(move |result| {
-        // Nobody waits any more when the group is shutting down.
-        drop(tell.send(result));
+        // The receiver is gone during shutdown.
+        drop(tx.send(result));
     });
     (done, synced)
 }
@@ -242,8 +229,8 @@ async fn wait(synced: Synced) -> Result<()> {
     }
 }
 
-/// For records that nobody waits for; a failure poisons the log, and the next append hears of it.
-fn unheard(result: Result<()>) {
+/// The callback for writes that are not awaited. A failure poisons the log, so the next append reports it.
+fn log_failure(result: Result<()>) {
     if let Err(error) = result {
         tracing::error!(%error, "the log failed");
     }
@@ -255,7 +242,7 @@ impl RaftLogReader<Consensus> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        self.read(from, to, usize::MAX).map_err(|error| self.fault.pass(error))
+        self.read(from, to, usize::MAX).map_err(|error| self.fault.record_io(error))
     }
 
     /// The entries to apply, without their payloads. openraft collects this stream, and the backlog may be as large as
@@ -276,11 +263,11 @@ impl RaftLogReader<Consensus> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        self.vote().map_err(|error| self.fault.pass(error))
+        self.vote().map_err(|error| self.fault.record_io(error))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        self.read(start, end, READ_BYTES).map_err(|error| self.fault.pass(error))
+        self.read(start, end, READ_BYTES).map_err(|error| self.fault.record_io(error))
     }
 }
 
@@ -296,23 +283,23 @@ impl RaftLogStorage<Consensus> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogStore {
-        // Readers may wait for others long after the writer has stopped.
-        LogStore { _hold: None, ..self.clone() }
+        // Readers may long outlive the writer, so they do not hold the lock.
+        LogStore { _lock: None, ..self.clone() }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.note_vote(vote);
+        self.record_vote(vote);
         let vote = encode_vote(vote);
-        if planted(Bug::ForgottenVote) {
+        if injected(Bug::ForgottenVote) {
             return Ok(());
         }
-        match &self.place {
-            Place::Disk(log) => {
+        match &self.backend {
+            Backend::Disk(log) => {
                 let (done, synced) = synced();
                 log.save_vote(vote, done);
-                self.backoff.sync(wait(synced)).await.map_err(|error| self.fault.pass(error))
+                self.backoff.sync(wait(synced)).await.map_err(|error| self.fault.record_io(error))
             }
-            Place::Memory(log) => {
+            Backend::Memory(log) => {
                 log.save_vote(vote);
                 Ok(())
             }
@@ -322,9 +309,9 @@ impl RaftLogStorage<Consensus> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         let committed = encode_position(position(&committed));
-        match &self.place {
-            Place::Disk(log) => log.save_committed(committed),
-            Place::Memory(log) => log.save_committed(committed),
+        match &self.backend {
+            Backend::Disk(log) => log.save_committed(committed),
+            Backend::Memory(log) => log.save_committed(committed),
         }
         Ok(())
     }
@@ -335,7 +322,7 @@ impl RaftLogStorage<Consensus> for LogStore {
             .as_deref()
             .map(|bytes| decode_position(bytes).map(log_id))
             .transpose()
-            .map_err(|error| self.fault.pass(error))
+            .map_err(|error| self.fault.record_io(error))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Consensus>) -> io::Result<()>
@@ -344,17 +331,18 @@ impl RaftLogStorage<Consensus> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records: Result<Vec<Record>> = entries.into_iter().map(record).collect();
-        let records = records.map_err(|error| self.fault.pass(error))?;
-        match &self.place {
-            Place::Disk(log) => {
+        let records = records.map_err(|error| self.fault.record_io(error))?;
+        match &self.backend {
+            Backend::Disk(log) => {
                 let fault = self.fault.clone();
                 let done = move |result: Result<()>| {
-                    callback.io_completed(result.map_err(|error| fault.pass(error)));
+                    callback.io_completed(result.map_err(|error| fault.record_io(error)));
                 };
                 log.append(records, Box::new(done));
             }
-            Place::Memory(log) => {
-                callback.io_completed(log.append(records).map_err(|error| self.fault.pass(error)));
+            Backend::Memory(log) => {
+                callback
+                    .io_completed(log.append(records).map_err(|error| self.fault.record_io(error)));
             }
         }
         Ok(())
@@ -362,14 +350,14 @@ impl RaftLogStorage<Consensus> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let last = last.as_ref().map(position);
-        match &self.place {
-            Place::Disk(log) => {
+        match &self.backend {
+            Backend::Disk(log) => {
                 // A snapshot may be installed next, and its flush must not overtake this.
                 let (done, synced) = synced();
                 log.truncate_after(last, done);
-                wait(synced).await.map_err(|error| self.fault.pass(error))
+                wait(synced).await.map_err(|error| self.fault.record_io(error))
             }
-            Place::Memory(log) => {
+            Backend::Memory(log) => {
                 log.truncate_after(last);
                 Ok(())
             }
@@ -377,9 +365,9 @@ impl RaftLogStorage<Consensus> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        match &self.place {
-            Place::Disk(log) => log.purge(position(&upto), Box::new(unheard)),
-            Place::Memory(log) => log.purge(position(&upto)),
+        match &self.backend {
+            Backend::Disk(log) => log.purge(position(&upto), Box::new(log_failure)),
+            Backend::Memory(log) => log.purge(position(&upto)),
         }
         Ok(())
     }
@@ -399,7 +387,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (from, to)
 }
 
-/// A log entry as the segment log keeps it.
+/// Converts a log entry to a WAL record.
 pub(crate) fn record(entry: LogEntry) -> Result<Record> {
     let position = position(&entry.log_id());
     let (kind, payload) = match entry.payload {
@@ -410,7 +398,7 @@ pub(crate) fn record(entry: LogEntry) -> Result<Record> {
     Ok(Record { position, kind, payload })
 }
 
-/// And back.
+/// Converts a WAL record to a log entry.
 pub(crate) fn entry(record: Record) -> Result<LogEntry> {
     let payload = match record.kind {
         BLANK => EntryPayload::Blank,
@@ -440,7 +428,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote> {
         [committed @ (0 | 1)] => {
             Ok(Vote { leader_id: LeaderId { term, voted_for }, committed: *committed == 1 })
         }
-        _ => Err(damaged()),
+        _ => Err(corrupt()),
     }
 }
 
@@ -458,7 +446,7 @@ pub(crate) fn decode_position(bytes: &[u8]) -> Result<Position> {
 }
 
 fn split_u64(bytes: &[u8]) -> Result<(u64, &[u8])> {
-    let (number, rest) = bytes.split_first_chunk::<8>().ok_or_else(damaged)?;
+    let (number, rest) = bytes.split_first_chunk::<8>().ok_or_else(corrupt)?;
     Ok((u64::from_le_bytes(*number), rest))
 }
 
@@ -466,7 +454,7 @@ fn purged(index: u64) -> Error {
     Error::internal("log entries were purged before being applied").with("index", index)
 }
 
-fn damaged() -> Error {
+fn corrupt() -> Error {
     Error::new(Kind::Corruption, "stored vote or position does not parse")
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::MemoryEngine;
-use crate::raft::journal::{Journal, ship};
+use crate::raft::journal::{Journal, transfer_snapshot};
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot::staging::Staging;
@@ -28,11 +28,10 @@ fn wal(dir: &TempDir) -> Wal {
     Wal::open(dir.path(), options).unwrap()
 }
 
-/// The state machine, with the way between two replicas inside: what one of them gives is taken
-/// apart, as it is for the wire, before another installs it.
-struct Shipped(StateMachine, Arc<MemoryEngine>, Staging);
+/// A state machine that passes each snapshot through chunking and staging before installing it.
+struct TransferringMachine(StateMachine, Arc<MemoryEngine>, Staging);
 
-impl RaftStateMachine<Consensus> for Shipped {
+impl RaftStateMachine<Consensus> for TransferringMachine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
@@ -62,8 +61,8 @@ impl RaftStateMachine<Consensus> for Shipped {
         meta: &SnapshotMeta,
         data: SnapshotData,
     ) -> io::Result<()> {
-        let SnapshotData::View(view) = data else { panic!("a snapshot of one's own") };
-        let staged = ship(TAG, view, (self.1.as_ref(), &self.2), &self.2).await;
+        let SnapshotData::View(view) = data else { panic!("expected a view") };
+        let staged = transfer_snapshot(TAG, view, (self.1.as_ref(), &self.2), &self.2).await;
         self.0.install_snapshot(meta, SnapshotData::Staged(staged)).await
     }
 
@@ -74,7 +73,7 @@ impl RaftStateMachine<Consensus> for Shipped {
     }
 }
 
-fn machine() -> Shipped {
+fn machine() -> TransferringMachine {
     let engine = Arc::new(MemoryEngine::new(1 << 20));
     let staging = Staging::open(None, 1 << 20, 1 << 30, 1).unwrap();
     let parts = Parts {
@@ -88,13 +87,15 @@ fn machine() -> Shipped {
         lease: Lease::default(),
         stop: tokio::sync::watch::channel(false).1,
     };
-    Shipped(StateMachine::open(parts).unwrap().0, engine, staging)
+    TransferringMachine(StateMachine::open(parts).unwrap().0, engine, staging)
 }
 
 struct OnDisk;
 
-impl StoreBuilder<Consensus, LogStore, Shipped, (TempDir, Wal)> for OnDisk {
-    async fn build(&self) -> Result<((TempDir, Wal), LogStore, Shipped), StorageError<Consensus>> {
+impl StoreBuilder<Consensus, LogStore, TransferringMachine, (TempDir, Wal)> for OnDisk {
+    async fn build(
+        &self,
+    ) -> Result<((TempDir, Wal), LogStore, TransferringMachine), StorageError<Consensus>> {
         let dir = tempfile::tempdir().unwrap();
         let wal = wal(&dir);
         let log = LogStore::disk(wal.log(TAG).unwrap());
@@ -104,8 +105,8 @@ impl StoreBuilder<Consensus, LogStore, Shipped, (TempDir, Wal)> for OnDisk {
 
 struct InMemory;
 
-impl StoreBuilder<Consensus, LogStore, Shipped> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Shipped), StorageError<Consensus>> {
+impl StoreBuilder<Consensus, LogStore, TransferringMachine> for InMemory {
+    async fn build(&self) -> Result<((), LogStore, TransferringMachine), StorageError<Consensus>> {
         Ok(((), LogStore::memory(MemoryLog::default()), machine()))
     }
 }
@@ -129,14 +130,14 @@ fn written(term: u64, index: u64) -> LogEntry {
     LogEntry { log_id: log_id(at(term, index)), payload: EntryPayload::Normal(payload) }
 }
 
-/// Appends, and returns when openraft would have been told that it is durable.
+/// Appends and waits for the flush callback.
 async fn append(log: &mut LogStore, entries: Vec<LogEntry>) {
-    let (tell, told) = Consensus::oneshot();
-    log.append(entries, IOFlushed::signal(tell)).await.unwrap();
-    told.await.unwrap().unwrap();
+    let (tx, rx) = Consensus::oneshot();
+    log.append(entries, IOFlushed::signal(tx)).await.unwrap();
+    rx.await.unwrap().unwrap();
 }
 
-/// What a crash at this moment would leave: the files as they are, while the log is still open.
+/// A crash image: a copy of the files while the log is open.
 fn crash(dir: &TempDir) -> TempDir {
     let image = tempfile::tempdir().unwrap();
     for file in std::fs::read_dir(dir.path()).unwrap() {
@@ -147,7 +148,7 @@ fn crash(dir: &TempDir) -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_a_crash() {
+async fn acknowledged_writes_survive_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let open = wal(&dir);
     let mut log = LogStore::disk(open.log(TAG).unwrap());
@@ -172,7 +173,7 @@ async fn what_was_acknowledged_is_there_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_closed_log_reads_back_with_its_cuts() {
+async fn truncation_and_purge_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let open = wal(&dir);
     let mut log = LogStore::disk(open.log(TAG).unwrap());
@@ -196,18 +197,19 @@ async fn a_closed_log_reads_back_with_its_cuts() {
 }
 
 #[tokio::test]
-async fn who_writes_has_hold_of_the_group_and_who_reads_has_not() {
+async fn only_the_writer_holds_the_group_lock() {
     let staging = Staging::open(None, 100, 1 << 30, 1).unwrap();
-    let mut writer = LogStore::memory(MemoryLog::default()).held(staging.hold(GROUP).unwrap());
+    let mut writer =
+        LogStore::memory(MemoryLog::default()).with_lock(staging.lock_group(GROUP).unwrap());
     let reader = writer.get_log_reader().await;
-    assert_eq!(staging.hold(GROUP).err().unwrap().kind(), Kind::Unavailable);
+    assert_eq!(staging.lock_group(GROUP).err().unwrap().kind(), Kind::Unavailable);
     drop(writer);
-    staging.hold(GROUP).unwrap();
+    staging.lock_group(GROUP).unwrap();
     drop(reader);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replicas_log_is_its_own() {
+async fn each_replica_has_a_separate_log() {
     let dir = tempfile::tempdir().unwrap();
     let open = wal(&dir);
     let mut log = LogStore::disk(open.log(TAG).unwrap());
@@ -222,7 +224,7 @@ async fn a_replicas_log_is_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_to_be_applied_is_read_as_it_is_taken() {
+async fn entries_to_apply_are_read_lazily() {
     let dir = tempfile::tempdir().unwrap();
     let open = wal(&dir);
     let large = |index| {
@@ -234,7 +236,7 @@ async fn what_is_to_be_applied_is_read_as_it_is_taken() {
         append(&mut log, (1..=12).map(large).collect()).await;
         let mut reader = log.clone();
         let other = log.clone();
-        // What openraft collects holds no payloads, and the state machine gets them all.
+        // The backlog that openraft collects has no payloads; `with_payloads` restores them.
         let backlog: Vec<_> = reader.entries_stream(..).await.try_collect().await.unwrap();
         assert!(backlog.iter().all(|entry| record(entry.clone()).unwrap().payload.is_empty()));
         let restored = || {
@@ -249,9 +251,9 @@ async fn what_is_to_be_applied_is_read_as_it_is_taken() {
         assert_eq!(entries.try_next().await.unwrap(), Some(large(1)));
         log.truncate_after(Some(log_id(at(1, 8)))).await.unwrap();
         let left: Vec<_> = entries.try_collect().await.unwrap();
-        assert_eq!(left, (2..=8).map(large).collect::<Vec<_>>(), "all was read at once");
+        assert_eq!(left, (2..=8).map(large).collect::<Vec<_>>(), "read eagerly");
 
-        // One that is gone is not passed over.
+        // A purged entry is an error, not skipped.
         let mut entries = std::pin::pin!(other.entries(1..=8));
         assert_eq!(entries.try_next().await.unwrap(), Some(large(1)));
         log.purge(log_id(at(1, 6))).await.unwrap();

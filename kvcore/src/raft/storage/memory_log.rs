@@ -7,9 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::log_store::Weight;
 use crate::types::{Error, Result};
 use crate::wal::{Position, Record, State};
+
+/// The size of a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Weight {
+    /// Bytes of its records.
+    pub bytes: u64,
+    /// The number of entries.
+    pub entries: u64,
+}
 
 /// One group's log in memory. Cheap to clone; all clones are the same log.
 #[derive(Clone, Debug, Default)]
@@ -25,16 +33,16 @@ struct Inner {
     committed: Option<Bytes>,
 }
 
-/// What an entry takes beside its payload, about.
+/// The approximate size of an entry without its payload.
 const ENTRY_OVERHEAD: u64 = 128;
 
-fn weigh(record: &Record) -> u64 {
+fn record_size(record: &Record) -> u64 {
     ENTRY_OVERHEAD + record.payload.len() as u64
 }
 
 impl Inner {
     fn drop_records(&mut self, dropped: BTreeMap<u64, Record>) {
-        self.bytes -= dropped.values().map(weigh).sum::<u64>();
+        self.bytes -= dropped.values().map(record_size).sum::<u64>();
     }
 }
 
@@ -60,7 +68,7 @@ impl MemoryLog {
                     .with("last", last.unwrap_or(0))
                     .with("index", record.position.index));
             }
-            inner.bytes += weigh(&record);
+            inner.bytes += record_size(&record);
             inner.records.insert(record.position.index, record);
         }
         Ok(())
@@ -112,7 +120,7 @@ impl MemoryLog {
             if kept >= keep_bytes {
                 return Some(*index);
             }
-            kept += weigh(record);
+            kept += record_size(record);
         }
         None
     }

@@ -9,7 +9,7 @@ use super::log_store::{LogStore, encode_vote};
 use super::state_machine::owner_record;
 use crate::engine::{Batch, Family, View, keys};
 use crate::raft::membership;
-use crate::raft::types::{Home, LeaderId, Membership, Vote, log_id};
+use crate::raft::types::{LeaderId, Location, Membership, Vote, log_id};
 use crate::types::{Error, GroupId, NodeId, ReplicaId, Result};
 use crate::wal::{Log, Position, Tag};
 
@@ -22,7 +22,7 @@ pub(crate) fn applied(view: &dyn View, group: GroupId) -> Result<Option<Position
 /// state as a snapshot.
 pub(crate) const INITIAL: Position = Position { term: 1, index: 1 };
 
-/// Makes what the engine holds of a group the state of its only replica. Closing the WAL reports a failure to write.
+/// Creates a single-replica group from its data in the engine. Write errors surface when the WAL is closed.
 pub(crate) fn create(log: &Log, node: NodeId, batch: &mut Batch) -> Result<()> {
     let tag = log.tag();
     create_state(tag, &[(tag.replica, node)], batch)?;
@@ -31,14 +31,14 @@ pub(crate) fn create(log: &Log, node: NodeId, batch: &mut Batch) -> Result<()> {
     Ok(())
 }
 
-/// Makes what the engine holds of a new group the state of one of these voters. All of them must begin with the same.
+/// Initializes one voter of a new group from its data in the engine. All voters must start with the same data.
 pub(crate) fn create_state(
     tag: Tag,
     voters: &[(ReplicaId, NodeId)],
     batch: &mut Batch,
 ) -> Result<()> {
-    let homes = BTreeMap::from_iter(voters.iter().map(|&(id, node)| (id.0, Home { node })));
-    let voters = Membership::new(vec![BTreeSet::from_iter(homes.keys().copied())], homes)
+    let locations = BTreeMap::from_iter(voters.iter().map(|&(id, node)| (id.0, Location { node })));
+    let voters = Membership::new(vec![BTreeSet::from_iter(locations.keys().copied())], locations)
         .map_err(|error| Error::internal("cannot create a membership").because(error))?;
     let applied = Applied {
         position: Some(INITIAL),

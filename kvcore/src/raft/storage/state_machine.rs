@@ -30,42 +30,41 @@ use super::applied::{Applied, persisted};
 use super::fault::Fault;
 use super::generation::Generation;
 use super::log_store::{APPLY_BYTES, LogStore};
-use crate::engine::{Batch, Engine, Family, View, erasure, keys};
+use crate::engine::{Batch, Engine, Family, View, keys, range_deletes};
 use crate::raft::blocking::{blocking, blocking_in_place};
-use crate::raft::group_lock::{Ended, Hold};
+use crate::raft::group_lock::{GroupLock, LockReleased};
 use crate::raft::lease::Lease;
 use crate::raft::membership;
-use crate::raft::snapshot::marker::Mark;
+use crate::raft::snapshot::marker::InstallMarker;
 use crate::raft::snapshot::staging::{Staged, Staging};
 use crate::raft::snapshot::{self, SnapshotData};
 use crate::raft::types::{
     Consensus, LogEntry, LogId, Membership, Payload, Reply, SnapshotMeta, StoredMembership, Term,
     log_id, position,
 };
-use crate::types::{Bug, Error, Kind, ReplicaId, Result, planted};
+use crate::types::{Bug, Error, Kind, ReplicaId, Result, injected};
 use crate::wal::{Position, Tag};
 
-/// How many entries become one engine batch at most.
-const ENTRIES: usize = 1024;
-/// Bytes that a batch has besides what its entries bring.
-const BESIDES: usize = 512;
-/// How long opening a replica waits for an engine that has to catch up.
-const OPENING: Duration = Duration::from_secs(30);
-/// How soon an engine that could not take a batch is asked again, at first and in the long run.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// The maximum number of entries per engine batch.
+const BATCH_ENTRIES: usize = 1024;
+/// Bytes reserved in a batch in addition to its entries.
+const BATCH_OVERHEAD: usize = 512;
+/// How long opening a replica waits out a write stall.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The backoff range for retrying a rejected batch.
+const MIN_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
-/// What a group's entries do. Implementations are deterministic: the same entries in the same order
-/// give the same bytes on every replica, whatever the time of day.
+/// The application's state machine. It must be deterministic: the same entries in the same order produce the
+/// same bytes on every replica, regardless of the clock.
 pub trait Apply: Send + Sync + 'static {
-    /// Reads what it keeps in memory from the engine: at the start, and after a snapshot replaced
-    /// everything.
+    /// Loads the in-memory state from the engine, at startup and after a snapshot install.
     ///
     /// # Errors
-    /// `Corruption` for what does not parse; the engine's own.
+    /// `Corruption` for malformed records, or the engine's error.
     fn load(&mut self) -> Result<()>;
 
-    /// Reads ahead what applying these payloads needs, so that [`apply`](Apply::apply) waits for no disk.
+    /// Prefetches the data for these payloads, so that [`apply`](Apply::apply) does not block on disk.
     fn prefetch<'a>(&'a mut self, _payloads: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -74,17 +73,17 @@ pub trait Apply: Send + Sync + 'static {
     /// it although the batch is not written yet.
     ///
     /// # Errors
-    /// Only such as make this replica unfit to go on; a command that cannot be done is a reply.
+    /// Only errors that are fatal to the replica. A failed command is reported in the reply.
     fn apply(&mut self, position: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply>;
 
-    /// Shows a batch that has just been written, before [`written`](Apply::written).
+    /// Called with a batch that has just been written, before [`written`](Apply::written).
     fn wrote(&mut self, _batch: &Batch) {}
 
-    /// Everything applied so far has been written.
+    /// Called once everything applied so far has been written.
     fn written(&mut self);
 }
 
-/// What a state machine is made of.
+/// The dependencies of a [`StateMachine`].
 pub(crate) struct Parts {
     pub(crate) tag: Tag,
     pub(crate) engine: Arc<dyn Engine>,
@@ -93,11 +92,11 @@ pub(crate) struct Parts {
     pub(crate) staging: Staging,
     pub(crate) apply: Box<dyn Apply>,
     pub(crate) fault: Fault,
-    /// For those who read what is in the engine.
+    /// Lets readers detect a snapshot install.
     pub(crate) generation: Generation,
-    /// Is told how far the state is applied.
+    /// Receives the applied position.
     pub(in crate::raft) lease: Lease,
-    /// Turns true when the replica is to stop, whatever it waits for.
+    /// Set to true to interrupt any wait and stop the replica.
     pub(crate) stop: watch::Receiver<bool>,
 }
 
@@ -106,7 +105,7 @@ pub(in crate::raft) type Raft = openraft::Raft<Consensus, StateMachine>;
 
 /// One replica's state: an [`Apply`] over its part of the engine.
 pub struct StateMachine {
-    hold: Hold,
+    lock: GroupLock,
     parts: Parts,
     applied: Applied,
     /// The nanoseconds spent applying entries, without waits.
@@ -116,69 +115,66 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Opens the stored state of a replica. State that belongs to another replica of the group is
-    /// deleted first: an old identity never comes back. A snapshot whose installation was interrupted is
-    /// installed. Blocks.
+    /// Opens a replica's stored state. Deletes state left by an earlier replica of the group, whose id is never
+    /// reused, and completes an interrupted snapshot install. Blocks.
     ///
     /// # Errors
-    /// `Corruption` for what does not parse; `Unavailable` while another replica of the group is at work
-    /// on it; the engine's own.
-    pub(in crate::raft) fn open(parts: Parts) -> Result<(StateMachine, Ended)> {
+    /// `Corruption` for malformed records; `Unavailable` while the group is locked; or the engine's error.
+    pub(in crate::raft) fn open(parts: Parts) -> Result<(StateMachine, LockReleased)> {
         let Parts { tag, engine, staging, .. } = &parts;
-        let hold = staging.hold(tag.group)?;
+        let lock = staging.lock_group(tag.group)?;
         let owner = engine.get(Family::Meta, &keys::replica(tag.group))?;
         let own = owner.as_deref() == Some(tag.replica.0.to_le_bytes().as_slice());
-        if let Some((mark, staged)) = staging.marked(*tag)? {
+        if let Some((marker, staged)) = staging.interrupted_install(*tag)? {
             let applied = || Applied::stored(engine.get(Family::Meta, &keys::applied(tag.group))?);
-            // The mark may have outlived the installation, and the state gone on since.
-            if !own || applied()?.position < mark.position {
+            // The marker may have outlived the install, and the state may have advanced since.
+            if !own || applied()?.position < marker.position {
                 tracing::info!(group = %tag.group, "resuming an interrupted snapshot install");
-                import(engine.as_ref(), *tag, &mark, &staged, &|| Ok(()))?;
+                import(engine.as_ref(), *tag, &marker, &staged, &|| Ok(()))?;
             }
-            // It may be in memory only.
+            // The installed state may be unflushed.
             engine.flush()?;
             staged.installed()?;
         } else if !own {
-            let mut batch = erasure(engine.view()?.as_ref(), &keys::stored(tag.group));
+            let mut batch = range_deletes(engine.view()?.as_ref(), &keys::stored(tag.group));
             batch.put(Family::Meta, keys::replica(tag.group), owner_record(tag.replica));
-            engine.write_waiting(&batch, OPENING)?;
-            // What the other one had applied must not be taken for this one's on disk.
+            engine.write_waiting(&batch, OPEN_TIMEOUT)?;
+            // The earlier replica's persisted position must not be mistaken for this one's.
             if persisted(engine.as_ref(), tag.group)?.position.is_some() {
                 engine.flush()?;
             }
         }
-        let ended = hold.ended();
+        let released = lock.released();
         let applied = Applied::default();
         let mut machine = StateMachine {
-            hold,
+            lock,
             parts,
             applied,
             busy: Arc::default(),
             batches: Generation::default(),
         };
         machine.load()?;
-        Ok((machine, ended))
+        Ok((machine, released))
     }
 
     fn load(&mut self) -> Result<()> {
         let key = keys::applied(self.parts.tag.group);
         self.applied = Applied::stored(self.parts.engine.get(Family::Meta, &key)?)?;
-        self.parts.lease.note_applied(self.applied.position);
+        self.parts.lease.record_applied(self.applied.position);
         self.parts.apply.load()
     }
 
-    /// The right to work on the group here, for who writes its log.
-    pub(crate) fn hold(&self) -> Hold {
-        self.hold.clone()
+    pub(crate) fn lock(&self) -> GroupLock {
+        self.lock.clone()
     }
 
-    /// How far it is applied.
+    /// The last applied position.
     pub(crate) fn position(&self) -> Option<Position> {
         self.applied.position
     }
 
-    /// Checks that the log goes on from the state: what the one has forgotten must be in the other, and where
-    /// there is a state there was a vote. A replica that lacks either has lost what it promised.
+    /// Checks that the log continues from the state: all purged entries are applied, and a replica with state has
+    /// a vote. Otherwise it has lost durable Raft state.
     pub(crate) fn check_continues(&self, log: &LogStore) -> Result<()> {
         let (purged, applied) = (log.state().purged, self.position());
         if applied.is_some() && log.is_empty() && purged.is_none() {
@@ -198,8 +194,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Applies what is in the log and known to be agreed on. openraft would do it as well, and read 64 entries
-    /// at once, whatever their size.
+    /// Applies the log's committed entries. openraft would too, but reads 64 at a time regardless of their size.
     pub(crate) async fn replay(&mut self, log: &mut LogStore) -> io::Result<()> {
         let next = |position: Option<u64>| position.map_or(0, |index| index + 1);
         let from = next(self.position().map(|at| at.index));
@@ -216,11 +211,11 @@ impl StateMachine {
         });
         let payloads: Vec<Bytes> = payloads.collect();
         self.parts.apply.prefetch(&payloads).await?;
-        self.batches.replace();
-        let mut begun = Some(tokio::time::Instant::now());
+        self.batches.begin_write();
+        let mut started = Some(tokio::time::Instant::now());
         // Stored pairs are a little larger than their commands, and growing the batch would copy it.
         let bytes: usize = payloads.iter().map(Bytes::len).sum();
-        let mut batch = Batch::with_capacity(bytes + bytes / 4 + BESIDES);
+        let mut batch = Batch::with_capacity(bytes + bytes / 4 + BATCH_OVERHEAD);
         let mut replies = Vec::with_capacity(run.len());
         for entry in run {
             let at = position(&entry.log_id());
@@ -242,37 +237,37 @@ impl StateMachine {
         let write = || {
             let written = engine.write(&batch);
             busy.fetch_add(
-                begun.take().map_or(0, |it| it.elapsed().as_nanos() as u64),
+                started.take().map_or(0, |it| it.elapsed().as_nanos() as u64),
                 Ordering::Relaxed,
             );
             std::future::ready(written)
         };
-        let written = self.patiently(write).await;
-        written.map_err(|error| self.blame(error))?;
+        let written = self.retry(write).await;
+        written.map_err(|error| self.classify(error))?;
         self.parts.apply.wrote(&batch);
         self.parts.apply.written();
-        self.batches.replaced();
+        self.batches.end_write();
         // Last, because a read also consults what `written` publishes.
-        self.parts.lease.note_applied(self.applied.position);
+        self.parts.lease.record_applied(self.applied.position);
         Ok(replies)
     }
 
-    /// Tries something until the engine can take it, or the replica is to stop.
-    async fn patiently<F>(&mut self, mut attempt: impl FnMut() -> F) -> Result<()>
+    /// Retries transient engine errors with backoff, until the replica is stopped.
+    async fn retry<F>(&mut self, mut attempt: impl FnMut() -> F) -> Result<()>
     where
         F: Future<Output = Result<()>>,
     {
         let mut pauses = ExponentialBuilder::default()
-            .with_min_delay(FIRST_PAUSE)
-            .with_max_delay(LONGEST_PAUSE)
+            .with_min_delay(MIN_BACKOFF)
+            .with_max_delay(MAX_BACKOFF)
             .without_max_times()
             .build();
         loop {
             let error = match attempt().await {
-                Err(error) if passing(error.kind()) => error,
+                Err(error) if is_transient(error.kind()) => error,
                 done => return done,
             };
-            let pause = pauses.next().unwrap_or(LONGEST_PAUSE);
+            let pause = pauses.next().unwrap_or(MAX_BACKOFF);
             let stopped = self.parts.stop.wait_for(|stop| *stop);
             if tokio::time::timeout(pause, stopped).await.is_ok() {
                 return Err(error);
@@ -280,8 +275,8 @@ impl StateMachine {
         }
     }
 
-    /// What the engine as a whole has failed with is no damage to this replica's part of it.
-    fn blame(&self, error: Error) -> Error {
+    /// Keeps an engine-wide failure from counting as corruption of this replica.
+    fn classify(&self, error: Error) -> Error {
         match error.kind() {
             Kind::Corruption if self.parts.engine.failure().is_some() => {
                 error.into_kind(Kind::Internal)
@@ -293,28 +288,29 @@ impl StateMachine {
     async fn replace(&mut self, meta: &SnapshotMeta, staged: Staged) -> Result<()> {
         let tag = self.parts.tag;
         let applied = Applied::from_meta(meta)?.encode()?;
-        let mark = Mark::new(meta.last_log_id.as_ref().map(position), applied, staged.runs());
+        let marker =
+            InstallMarker::new(meta.last_log_id.as_ref().map(position), applied, staged.runs());
         let staged = Arc::new(staged);
-        let (engine, hold) = (self.parts.engine.clone(), self.hold.clone());
+        let (engine, lock) = (self.parts.engine.clone(), self.lock.clone());
         let generation = self.parts.generation.clone();
-        let imported = self.patiently(|| {
-            let (engine, mark, staged) = (engine.clone(), mark.clone(), staged.clone());
-            // It goes on even if nobody waits for it any more.
-            let (hold, generation) = (hold.clone(), generation.clone());
+        let imported = self.retry(|| {
+            let (engine, marker, staged) = (engine.clone(), marker.clone(), staged.clone());
+            // The import continues after cancellation, so it holds the group lock.
+            let (lock, generation) = (lock.clone(), generation.clone());
             blocking(move || {
                 let marked = || {
-                    staged.mark(&mark)?;
-                    // Should it fail for good, nobody reads what is there until the replica begins anew.
-                    generation.replace();
+                    staged.write_marker(&marker)?;
+                    // If the import fails permanently, reads are refused until the replica restarts.
+                    generation.begin_write();
                     Ok(())
                 };
-                let imported = import(engine.as_ref(), tag, &mark, &staged, &marked);
-                drop(hold);
-                imported.map_err(|error| staged.refuse(error))
+                let imported = import(engine.as_ref(), tag, &marker, &staged, &marked);
+                drop(lock);
+                imported.map_err(|error| staged.map_install_error(error))
             })
         });
         let imported = imported.await;
-        imported.map_err(|error| self.blame(error))?;
+        imported.map_err(|error| self.classify(error))?;
         match Arc::into_inner(staged) {
             Some(staged) => self.parts.staging.flush_later(staged),
             None => {
@@ -323,11 +319,11 @@ impl StateMachine {
         }
         blocking_in_place(|| self.load())?;
         // Only now: readers also consult what was just loaded.
-        generation.replaced();
+        generation.end_write();
         Ok(())
     }
 
-    /// A consistent view of the whole group, with the position it is of.
+    /// A consistent view of the whole group, and its position.
     fn view(&self) -> Result<(SnapshotMeta, Arc<dyn View>)> {
         let view = self.parts.engine.view()?;
         let stored =
@@ -342,7 +338,7 @@ where
     Strm: futures::Stream<Item = io::Result<EntryResponder<Consensus>>> + Unpin,
 {
     let (mut run, mut bytes) = (Vec::new(), 0);
-    while run.len() < ENTRIES
+    while run.len() < BATCH_ENTRIES
         && bytes < APPLY_BYTES
         && let Some(item) = entries.next().await
     {
@@ -355,28 +351,27 @@ where
     Ok(run)
 }
 
-/// Whether what failed so may be tried again.
-fn passing(kind: Kind) -> bool {
+fn is_transient(kind: Kind) -> bool {
     matches!(kind, Kind::Overloaded | Kind::StorageFull)
 }
 
-/// Makes what has arrived the state of a replica; durably, once the engine is flushed. Calls `sound` before anything
-/// changes, if what has arrived is as it should be. Can be done again after it was broken off. Blocks.
+/// Replaces a replica's state with a snapshot, durably once the engine is flushed. Calls `on_validated` after
+/// validation and before any change. Can be repeated after an interruption. Blocks.
 fn import(
     engine: &dyn Engine,
     tag: Tag,
-    mark: &Mark,
+    marker: &InstallMarker,
     staged: &Staged,
-    sound: &dyn Fn() -> Result<()>,
+    on_validated: &dyn Fn() -> Result<()>,
 ) -> Result<()> {
     let mut last = Batch::default();
     last.put(Family::Meta, keys::replica(tag.group), owner_record(tag.replica));
-    last.put(Family::Meta, keys::applied(tag.group), mark.applied.clone());
-    engine.import_after(&snapshot::travelling(tag.group), staged.runs(), &last, sound)
+    last.put(Family::Meta, keys::applied(tag.group), marker.applied.clone());
+    engine.import_after(&snapshot::snapshot_ranges(tag.group), staged.runs(), &last, on_validated)
 }
 
 pub(super) fn owner_record(replica: ReplicaId) -> Bytes {
-    let id = replica.0 ^ u64::from(planted(Bug::WrongIdentity));
+    let id = replica.0 ^ u64::from(injected(Bug::WrongIdentity));
     Bytes::copy_from_slice(&id.to_le_bytes())
 }
 
@@ -385,7 +380,8 @@ impl RaftStateMachine<Consensus> for StateMachine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let membership = self.applied.membership().map_err(|error| self.parts.fault.pass(error))?;
+        let membership =
+            self.applied.membership().map_err(|error| self.parts.fault.record_io(error))?;
         Ok((self.applied.position.map(log_id), membership))
     }
 
@@ -406,7 +402,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
                     let group = self.parts.tag.group;
                     tracing::error!(%group, %error, "entries cannot be applied");
                 }
-                self.parts.fault.pass(error)
+                self.parts.fault.record_io(error)
             })?;
             for (responder, reply) in responders.into_iter().zip(replies) {
                 if let Some(responder) = responder {
@@ -416,9 +412,8 @@ impl RaftStateMachine<Consensus> for StateMachine {
         }
     }
 
-    /// For trimming the log, unless forced. Nothing is copied: a log may forget what the engine has on
-    /// disk, so the "snapshot" is what is there already. An error here would end the replica, so there
-    /// is none: what cannot be read now is not trimmed now.
+    /// Unless forced, this is for log compaction: the "snapshot" is the engine's persisted state, and nothing is
+    /// copied. A read error skips the compaction, because returning it would stop the replica.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if force {
             return Some(self.get_snapshot_builder().await);
@@ -427,11 +422,11 @@ impl RaftStateMachine<Consensus> for StateMachine {
         let persisted = blocking(move || persisted(engine.as_ref(), group)).await;
         match persisted.and_then(|applied| applied.meta()) {
             Ok(meta) if meta.last_log_id.is_some() => {
-                Some(Builder(Some(Ok((meta, SnapshotData::Here)))))
+                Some(Builder(Some(Ok((meta, SnapshotData::Persisted)))))
             }
             Ok(_) => None,
             Err(error) => {
-                self.parts.fault.note(&error);
+                self.parts.fault.record(&error);
                 tracing::warn!(group = %self.parts.tag.group, %error, "skipping log compaction: cannot read the persisted position");
                 None
             }
@@ -440,7 +435,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let view = self.view().map(|(meta, view)| (meta, SnapshotData::View(view)));
-        Builder(Some(view.map_err(|error| self.parts.fault.pass(error))))
+        Builder(Some(view.map_err(|error| self.parts.fault.record_io(error))))
     }
 
     async fn install_snapshot(
@@ -450,16 +445,16 @@ impl RaftStateMachine<Consensus> for StateMachine {
     ) -> io::Result<()> {
         let SnapshotData::Staged(staged) = data else {
             let error = Error::internal("a locally built snapshot cannot be installed");
-            return Err(self.parts.fault.pass(error));
+            return Err(self.parts.fault.record_io(error));
         };
-        self.replace(meta, staged).await.map_err(|error| self.parts.fault.pass(error))
+        self.replace(meta, staged).await.map_err(|error| self.parts.fault.record_io(error))
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<Snapshot<Term, Membership, SnapshotData>>> {
-        // There is nothing stored to look up: any view of now is a snapshot, and newer is better.
-        let (meta, view) = self.view().map_err(|error| self.parts.fault.pass(error))?;
+        // Snapshots are not stored: a current view serves as one.
+        let (meta, view) = self.view().map_err(|error| self.parts.fault.record_io(error))?;
         if meta.last_log_id.is_none() {
             return Ok(None);
         }
@@ -467,7 +462,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
     }
 }
 
-/// What openraft asks for when a log is to be trimmed.
+/// Hands a prepared snapshot to openraft for log compaction.
 pub struct Builder(Option<io::Result<(SnapshotMeta, SnapshotData)>>);
 
 impl RaftSnapshotBuilder<Consensus> for Builder {

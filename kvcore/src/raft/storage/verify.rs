@@ -7,13 +7,13 @@ use bytes::Bytes;
 use super::applied::Applied;
 use super::log_store::{self, decode_position, decode_vote};
 use crate::engine::{Content, Family, View, keys};
-use crate::raft::snapshot::marker::Mark;
+use crate::raft::snapshot::marker::InstallMarker;
 use crate::raft::snapshot::receiver;
 use crate::raft::types::position;
 use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
 use crate::wal::{Position, Record, Tag};
 
-/// What a replica's vote says.
+/// A replica's stored vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
     /// The newest term that the replica knows of.
@@ -22,14 +22,14 @@ pub struct Vote {
     pub voted_for: ReplicaId,
 }
 
-/// What a state says about itself.
+/// The Raft metadata stored with a group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Whose state it is.
+    /// The replica that owns the state.
     pub replica: ReplicaId,
-    /// How far the log is applied.
+    /// The last applied position.
     pub applied: Option<Position>,
-    /// The voters of the group as of then.
+    /// The voters at that position.
     pub voters: Vec<ReplicaId>,
 }
 
@@ -50,7 +50,7 @@ pub fn committed(stored: &[u8]) -> Result<Position> {
     decode_position(stored)
 }
 
-/// What an entry carries for the floors above; nothing if it is Raft's own.
+/// An entry's application payload; `None` for Raft's internal entries.
 ///
 /// # Errors
 /// `Corruption`.
@@ -62,10 +62,10 @@ pub fn payload(record: Record) -> Result<Option<Bytes>> {
     }
 }
 
-/// What the state of a group says about itself.
+/// Reads the Raft metadata of a group's state.
 ///
 /// # Errors
-/// `Corruption`; what the view says.
+/// `Corruption`, or the view's error.
 pub fn stored(view: &dyn View, group: GroupId) -> Result<Option<Stored>> {
     let Some(owner) = view.get(Family::Meta, &keys::replica(group))? else { return Ok(None) };
     let owner: [u8; 8] = owner.as_ref().try_into().map_err(|_| {
@@ -86,25 +86,26 @@ pub fn stored(view: &dyn View, group: GroupId) -> Result<Option<Stored>> {
 /// A snapshot whose installation was interrupted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interrupted {
-    /// Its folder.
+    /// Its directory.
     pub folder: PathBuf,
-    /// The place in the log that it is of.
+    /// Its last log position.
     pub position: Option<Position>,
-    /// Its files.
+    /// The number of files.
     pub runs: usize,
-    /// Their bytes.
+    /// Their total size.
     pub bytes: u64,
 }
 
 impl Interrupted {
-    /// Whether it is to become the state of that replica.
+    /// Whether the snapshot is for this replica.
     pub fn is_of(&self, tag: Tag) -> bool {
-        self.folder.file_name().is_some_and(|name| name.to_string_lossy() == receiver::name(tag))
+        self.folder
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy() == receiver::dir_name(tag))
     }
 }
 
-/// The snapshots in that directory whose installation was interrupted; the next start of the node goes on
-/// with them. Each may be damaged.
+/// The interrupted installs in `dir`, which the next start resumes. A corrupt one is listed as an error.
 ///
 /// # Errors
 /// `Internal` if the directory cannot be read.
@@ -118,28 +119,28 @@ pub fn interrupted(dir: &Path) -> Result<Vec<Result<Interrupted>>> {
         if !crate::raft::snapshot::temp_dir::is_snapshot(&folder) {
             continue;
         }
-        match Mark::read(&folder) {
+        match InstallMarker::read(&folder) {
             Ok(None) => {}
-            Ok(Some(mark)) => found.push(check(folder, &mark)),
+            Ok(Some(marker)) => found.push(check(folder, &marker)),
             Err(error) => found.push(Err(error)),
         }
     }
     Ok(found)
 }
 
-fn check(folder: PathBuf, mark: &Mark) -> Result<Interrupted> {
-    let runs = mark.runs(&folder);
+fn check(folder: PathBuf, marker: &InstallMarker) -> Result<Interrupted> {
+    let runs = marker.runs(&folder);
     let mut total = 0;
     for run in &runs {
         let Content::File { path, bytes } = &run.content else { continue };
-        let there = std::fs::metadata(path).map(|metadata| metadata.len()).unwrap_or_default();
-        if there != *bytes {
+        let actual = std::fs::metadata(path).map(|metadata| metadata.len()).unwrap_or_default();
+        if actual != *bytes {
             return Err(Error::new(Kind::Corruption, "a file of a snapshot has the wrong size")
                 .with("file", path.display())
-                .with("bytes", there)
+                .with("bytes", actual)
                 .with("expected", bytes));
         }
         total += bytes;
     }
-    Ok(Interrupted { folder, position: mark.position, runs: runs.len(), bytes: total })
+    Ok(Interrupted { folder, position: marker.position, runs: runs.len(), bytes: total })
 }

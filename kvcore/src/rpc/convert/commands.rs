@@ -8,10 +8,9 @@ use crate::rpc::message::{self, commit_check, execute, executed, outcome};
 use crate::types::expiry::Expiry;
 use crate::types::transaction::{Check, Part, Priority};
 use crate::types::{
-    Change, Command, Epoch, Error, Kind, Mutation, Outcome, Owner, PartitionId, Result, SessionId,
+    Change, Command, Epoch, Error, Mutation, Outcome, Owner, PartitionId, Result, SessionId,
 };
 
-/// A command as it is sent.
 impl From<Command> for message::Execute {
     fn from(command: Command) -> message::Execute {
         let operation = match command.mutation {
@@ -22,7 +21,7 @@ impl From<Command> for message::Execute {
                 Some(execute::Operation::Delete(message::Delete { key, if_revision }))
             }
             Mutation::Batch { changes } => Some(execute::Operation::Batch(message::Batch {
-                // Whoever sends it knows where it goes.
+                // Set by the sender.
                 partition: 0,
                 changes: changes.into_iter().map(message::Change::from).collect(),
             })),
@@ -39,7 +38,7 @@ impl From<Command> for message::Execute {
                 Some(execute::Operation::CommitExpiring(commit(part, priority)))
             }
             Mutation::Coordinate(command) => coordination::to_wire(command),
-            // Not commands of clients: they travel in `Participate`.
+            // Not client commands: these are sent in `Participate`.
             Mutation::Prepare { .. } | Mutation::Complete { .. } => None,
         };
         message::Execute {
@@ -56,7 +55,7 @@ impl From<Command> for message::Execute {
     }
 }
 
-/// A command as it arrives: `InvalidArgument` if the operation is a read, or none that is known.
+/// Fails with `InvalidArgument` for a read or an unknown operation.
 impl TryFrom<message::Execute> for Command {
     type Error = Error;
 
@@ -93,10 +92,7 @@ impl TryFrom<message::Execute> for Command {
             | execute::Operation::GetMany(_)
             | execute::Operation::ReadBatch(_)
             | execute::Operation::Scan(_) => {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
-                    "expected a write operation, got a read",
-                ));
+                return Err(Error::invalid_argument("expected a write operation, got a read"));
             }
         };
         Ok(Command {
@@ -131,7 +127,7 @@ fn commit(part: Part, priority: Option<Priority>) -> message::Commit {
     }
 }
 
-/// The checks and writes of a commit as it arrives.
+/// Decodes the checks and writes of a commit.
 ///
 /// # Errors
 /// As [`checks`].
@@ -140,7 +136,7 @@ pub fn part_of(commit: &message::Commit) -> Result<Part> {
     Ok(Part { expiries: expiries(&commit.expiries), ..Part::new(checks(&commit.checks)?, writes) })
 }
 
-/// Checks as they arrive.
+/// Decodes commit checks.
 ///
 /// # Errors
 /// `InvalidArgument` for one that is empty or unknown. Ignoring it would commit without the condition.
@@ -207,10 +203,10 @@ impl From<message::Change> for Change {
     }
 }
 
-/// An outcome as it is sent, with the epoch of the node that answers.
+/// Encodes an outcome with the responding node's epoch.
 ///
 /// # Errors
-/// The error that a refused command is answered with.
+/// The command's error, if it was rejected.
 pub fn executed(outcome: Outcome, epoch: Epoch) -> Result<message::Executed> {
     let result = match outcome.into_result()? {
         Outcome::Put { revision } => executed::Result::Revision(message::Revision { revision }),
@@ -245,7 +241,7 @@ fn part(outcome: Outcome) -> Result<message::Outcome> {
     Ok(message::Outcome { outcome: Some(outcome) })
 }
 
-/// The outcome of a mutation as it arrives: `Internal` if it is that of a read, or none.
+/// Fails with `Internal` for a read result or a missing result.
 impl TryFrom<message::Executed> for Outcome {
     type Error = Error;
 
@@ -271,7 +267,7 @@ impl TryFrom<message::Executed> for Outcome {
     }
 }
 
-/// What one change of a batch came to, as it arrives: `Internal` for what is not known here.
+/// Decodes the outcome of one change in a batch. Fails with `Internal` for an unknown type.
 impl TryFrom<message::Outcome> for Outcome {
     type Error = Error;
 

@@ -12,7 +12,7 @@ use crate::types::coordination::{Coordination, LeaseStep};
 use crate::types::expiry::{Expiries, Expiry, LeaseId, Ttl};
 use crate::types::queue::CLAIMED_JOBS;
 use crate::types::watch::Filter;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 /// A duration in milliseconds, rounded up.
 pub fn millis(duration: Duration) -> u64 {
@@ -29,7 +29,7 @@ pub fn lease_call(lease: LeaseId, action: Action) -> Step {
     Step::Lease(message::LeaseCall { lease: lease.0, action: Some(action) })
 }
 
-/// A command as it is sent; `None` for those that only leaders propose.
+/// Encodes a command; `None` for those that only leaders propose.
 pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
     Some(coordinate(match command {
         Coordination::Acquire { key, value, ttl, wait } => Step::Acquire(message::Acquire {
@@ -49,13 +49,8 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
             Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms: ttl.map(millis) })
         }
         Coordination::Claim { queue, ttl, max_attempts, wait_ms } => {
-            Step::Claim(message::ClaimJob {
-                queue,
-                ttl_ms: millis(ttl),
-                max_attempts,
-                wait_ms,
-                count: 1,
-            })
+            let ttl_ms = millis(ttl);
+            Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms, count: 1 })
         }
         Coordination::ClaimMany { queue, ttl, max_attempts, count, wait_ms } => {
             let (ttl_ms, count) = (millis(ttl), count.into());
@@ -65,7 +60,7 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
     }))
 }
 
-/// A command as it arrives, in memory of its own.
+/// Decodes a command, copying its bytes out of the packet.
 pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination> {
     let (copy, duration) = (Bytes::copy_from_slice, Duration::from_millis);
     Ok(match required(coordinate.step, "step")? {
@@ -94,11 +89,11 @@ pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination>
                 count => Coordination::ClaimMany { queue, ttl, max_attempts, count, wait_ms },
             }
         }
-        _ => return Err(Error::new(Kind::InvalidArgument, "the step is not a command")),
+        _ => return Err(Error::invalid_argument("the step is not a command")),
     })
 }
 
-/// Expiries as they arrive.
+/// Decodes expiries.
 pub fn expiries(all: &[message::WriteExpiry]) -> Expiries {
     let expiries = all.iter().map(|expiry| match expiry.expiry {
         None => Expiry::Never,
@@ -110,7 +105,7 @@ pub fn expiries(all: &[message::WriteExpiry]) -> Expiries {
     expiries.collect()
 }
 
-/// Expiries as they are sent.
+/// Encodes expiries.
 pub fn expiries_to_wire(expiries: &Expiries) -> Vec<message::WriteExpiry> {
     let all = expiries.iter().map(|expiry| match expiry {
         Expiry::Never => None,

@@ -17,12 +17,12 @@ impl From<&message::Colocation> for Colocation {
     }
 }
 
-/// Rules as they arrive.
+/// Decodes rules.
 pub fn rules(all: &[message::Colocation]) -> Rules {
     Vec::from_iter(all.iter().map(Colocation::from)).into()
 }
 
-/// Rules as they are sent.
+/// Encodes rules.
 pub fn rules_to_wire(rules: &Rules) -> Vec<message::Colocation> {
     rules.all().iter().map(Into::into).collect()
 }

@@ -24,7 +24,7 @@ use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result}
 /// The longest error message that is sent, in bytes.
 const ERROR_BYTES: usize = 4096;
 
-/// A message as a reply holds it: by value, or boxed where `build.rs` says so.
+/// A message in a reply: inline, or boxed as configured in `build.rs`.
 trait Stored<M> {
     fn unboxed(self) -> M;
 }
@@ -55,7 +55,7 @@ macro_rules! bodies {
             }
         }
 
-        /// `Internal` if the other side answered with something else.
+        /// Fails with `Internal` for another reply type.
         impl TryFrom<reply::Body> for message::$reply {
             type Error = Error;
 
@@ -105,7 +105,7 @@ pub fn sent_bytes(message: &impl prost::Message) -> usize {
     5 + message.encoded_len()
 }
 
-/// An error as it is sent. The errors beneath it become part of the message.
+/// Encodes an error. Its source chain becomes part of the message.
 pub fn failure(error: &Error) -> message::Failure {
     let mut message = error.to_string();
     message.truncate(message.floor_char_boundary(ERROR_BYTES));
@@ -119,7 +119,7 @@ pub fn failure(error: &Error) -> message::Failure {
     }
 }
 
-/// An error as it arrives. A kind that this version does not know is `Internal`.
+/// Decodes an error. An unknown kind becomes `Internal`.
 pub fn error(failure: message::Failure) -> Error {
     let kind = Kind::from_code(failure.code).unwrap_or(Kind::Internal);
     let mut error = Error::new(kind, failure.message);
@@ -138,12 +138,12 @@ pub fn error(failure: message::Failure) -> Error {
     error
 }
 
-/// A cluster id as it is sent: 16 bytes, most significant first, or none.
+/// Encodes a cluster id as 16 big-endian bytes; empty for `None`.
 pub fn cluster_bytes(cluster: Option<ClusterId>) -> Bytes {
     cluster.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes()))
 }
 
-/// A cluster id as it arrives.
+/// Decodes a cluster id.
 ///
 /// # Errors
 /// `InvalidArgument` unless there are 16 bytes, or none.
@@ -153,18 +153,18 @@ pub fn cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>> {
     }
     match bytes.try_into() {
         Ok(bytes) => Ok(Some(ClusterId(u128::from_be_bytes(bytes)))),
-        Err(_) => Err(Error::new(Kind::InvalidArgument, "cluster id has the wrong length")
+        Err(_) => Err(Error::invalid_argument("cluster id has the wrong length")
             .with("bytes", bytes.len())
             .with("expected", 16)),
     }
 }
 
-/// A node id as it arrives: 0 is nobody.
+/// Decodes a node id; 0 means `None`.
 pub fn node_id(number: u64) -> Option<NodeId> {
     (number != 0).then_some(NodeId(number))
 }
 
-/// A partition's number as it arrives. One that is too large becomes that of no partition.
+/// Decodes a partition id. An out-of-range number maps to an id that no partition has.
 pub fn partition_id(number: u32) -> PartitionId {
     PartitionId(u16::try_from(number).unwrap_or(u16::MAX))
 }
@@ -185,24 +185,22 @@ impl From<message::Rescale> for Rescale {
     }
 }
 
-/// The group with that number.
+/// Decodes a group id.
 ///
 /// # Errors
-/// `InvalidArgument` if there can be none.
+/// `InvalidArgument` if the number is out of range.
 pub fn group_id(number: u32) -> Result<GroupId> {
-    GroupId::from_number(number).ok_or_else(|| {
-        Error::new(Kind::InvalidArgument, "group number out of range").with("group", number)
-    })
+    GroupId::from_number(number)
+        .ok_or_else(|| Error::invalid_argument("group number out of range").with("group", number))
 }
 
-/// What a message must have.
+/// Unwraps a required field.
 ///
 /// # Errors
-/// `InvalidArgument` naming the field, if it is not there.
+/// `InvalidArgument` naming the field, if it is missing.
 pub fn required<T>(field: Option<T>, name: &'static str) -> Result<T> {
     field.ok_or_else(|| {
-        Error::new(Kind::InvalidArgument, "the message is missing a required field")
-            .with("field", name)
+        Error::invalid_argument("the message is missing a required field").with("field", name)
     })
 }
 
@@ -227,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_is_cut_between_characters() {
+    fn long_message_is_truncated_at_a_char_boundary() {
         let sent = Error::internal("ä".repeat(ERROR_BYTES));
         assert_eq!(failure(&sent).message.len(), ERROR_BYTES);
         let odd = Error::internal(format!("x{}", "ä".repeat(ERROR_BYTES)));
@@ -235,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_outcomes_come_back_as_they_were() {
+    fn commands_and_outcomes_round_trip() {
         for mutation in [
             Mutation::Put { key: "k".into(), value: "v".into(), if_revision: None },
             Mutation::Put { key: "k".into(), value: "v".into(), if_revision: Some(0) },
@@ -281,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_come_back_as_they_were() {
+    fn ids_round_trip() {
         let cluster = Some(ClusterId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10));
         assert_eq!(cluster_bytes(cluster).first(), Some(&1));
         assert_eq!(cluster_id(&cluster_bytes(cluster)).unwrap(), cluster);

@@ -8,7 +8,7 @@ use crate::types::{Copier, Error, Result};
 /// Bytes per pair in the index of a packed page.
 const ENTRY: usize = 20;
 
-/// The page by columns.
+/// Converts a page to columnar form.
 pub fn pack(page: &Page) -> PackedPage {
     let (key_bytes, value_bytes) = sizes(page);
     let (mut keys, mut values) = (Vec::with_capacity(key_bytes), Vec::with_capacity(value_bytes));
@@ -31,7 +31,7 @@ pub fn pack(page: &Page) -> PackedPage {
     }
 }
 
-/// The page by pairs, already [detached](detach).
+/// Converts a columnar page to pairs, already [detached](detach).
 ///
 /// # Errors
 /// `Internal` if the index does not match the columns.
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_packed_page_reads_back_and_a_cut_column_is_refused(
+        fn packed_page_round_trips_and_truncated_column_is_rejected(
             pairs in vec((vec(any::<u8>(), 1..9), vec(any::<u8>(), 0..9), any::<(u64, u32)>()), 0..9),
             (more, consistency, skipped) in any::<(bool, u32, u32)>(),
         ) {

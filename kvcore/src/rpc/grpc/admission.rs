@@ -19,41 +19,38 @@ use tonic::codegen::{Body as _, Service, http};
 use tonic::service::{AxumBody, Routes};
 use tonic::{Code, Status};
 
-use super::sending::Sending;
+use super::sending::ResponseBody;
 use super::status::status;
-use super::{PREFIX, QUESTION, gzip};
+use super::{MAX_AUXILIARY_BYTES, PREFIX, gzip};
 use crate::rpc::gateway::Call;
 use crate::rpc::handler::Origin;
-use crate::types::{Budget, Error, Kind, Result, Room, limits};
+use crate::types::{Budget, Error, Kind, MemoryPermit, Result, limits};
 
-/// How long a call may take that does not say so itself.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest that a call may say.
-const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
-/// An answer is there so much before the caller gives up, or a tenth of his time if that is less: else all he gets is
-/// what his own library, or tonic, says at the end of it.
-const SPARE: Duration = Duration::from_millis(100);
-/// About what a call takes beside its request and answer, in bytes.
-const CALL: usize = 4 * 1024;
-/// How long a request may stop coming.
-const STALLED: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long before the caller's deadline to respond, capped at a tenth of its timeout. Otherwise the caller gets only
+/// the generic timeout error of its own library or of tonic.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
+/// Approximate bytes per call, excluding the request and response.
+const CALL_OVERHEAD: usize = 4 * 1024;
+/// The longest wait for the next chunk of a request.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// All services of a server, and before the plain ones what their calls pass.
+/// Wraps all services of a server, and applies admission control to the public ones.
 #[derive(Clone)]
-pub(super) struct Gate {
+pub(super) struct AdmissionControl {
     routes: Routes,
-    /// None if there are no plain services.
+    /// `None` if there are no public services.
     budget: Option<Budget>,
 }
 
-impl Gate {
-    /// A gate before all services, of which plain calls may hold so much together.
-    pub(super) fn new(routes: Routes, budget: Option<Budget>) -> Gate {
-        Gate { routes: routes.prepare(), budget }
+impl AdmissionControl {
+    pub(super) fn new(routes: Routes, budget: Option<Budget>) -> AdmissionControl {
+        AdmissionControl { routes: routes.prepare(), budget }
     }
 }
 
-impl Service<http::Request<Body>> for Gate {
+impl Service<http::Request<Body>> for AdmissionControl {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
@@ -62,7 +59,7 @@ impl Service<http::Request<Body>> for Gate {
         Service::<http::Request<Body>>::poll_ready(&mut self.routes, context)
     }
 
-    // Tonic's own deadline begins when this returns, so that ours is never the later one.
+    // Tonic's deadline starts when this returns, so ours is never later.
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let compressed = match gzip::take_encoding(request.headers_mut()) {
             Ok(compressed) => compressed,
@@ -73,36 +70,38 @@ impl Service<http::Request<Body>> for Gate {
                 return Box::pin(std::future::ready(Ok(refusal)));
             }
         };
-        let budget = self.budget.as_ref().filter(|_| is_ours(request.uri().path()));
+        let budget = self.budget.as_ref().filter(|_| is_public_rpc(request.uri().path()));
         let Some(budget) = budget else {
             if compressed {
                 request = request.map(|body| {
                     let chunks = AxumBody::new(body).into_data_stream();
                     let chunks = chunks.map_err(|error| Status::from_error(error.into_inner()));
-                    Body::new(AxumBody::from_stream(gzip::decompress(
-                        chunks.boxed(),
-                        QUESTION,
-                        None,
-                    )))
+                    let messages = gzip::decompress(chunks.boxed(), MAX_AUXILIARY_BYTES, None);
+                    Body::new(AxumBody::from_stream(messages))
                 });
             }
             return Box::pin(self.routes.call(request));
         };
         let origin: Origin = request.extensions_mut().remove().unwrap_or_default();
-        let room = match budget.take_for(origin.owner, CALL) {
-            Ok(room) => Arc::new(room),
+        let permit = match budget.take_for(origin.owner, CALL_OVERHEAD) {
+            Ok(permit) => Arc::new(permit),
             Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
         };
-        let (deadline, end, said) = deadline(request.headers());
-        request.extensions_mut().insert(Call { origin, deadline, said, room: Arc::clone(&room) });
-        let held = Arc::clone(&room);
+        let (deadline, end, explicit) = deadline(request.headers());
+        request.extensions_mut().insert(Call {
+            origin,
+            deadline,
+            said: explicit,
+            room: Arc::clone(&permit),
+        });
+        let response_permit = Arc::clone(&permit);
         let request = request.map(|body| {
-            let chunks = Receiving::new(body, room.clone());
+            let chunks = RequestBody::new(body, permit.clone(), compressed);
             match compressed {
                 true => AxumBody::from_stream(gzip::decompress(
                     chunks.boxed(),
                     limits::MESSAGE_BYTES,
-                    Some(room),
+                    Some(permit),
                 )),
                 false => AxumBody::from_stream(chunks),
             }
@@ -110,37 +109,37 @@ impl Service<http::Request<Body>> for Gate {
         let answer = self.routes.call(request);
         Box::pin(async move {
             Ok(match tokio::time::timeout_at(end, answer).await {
-                Ok(Ok(response)) => explained(response).map(|body| Sending::body(body, held)),
-                Err(_) => status(&late()).into_http(),
+                Ok(Ok(response)) => with_error_details(response)
+                    .map(|body| ResponseBody::body(body, response_permit)),
+                Err(_) => status(&timeout_error()).into_http(),
             })
         })
     }
 }
 
-/// Whether it is a plain call to a service of ours: one request, counted and answered in time.
-fn is_ours(path: &str) -> bool {
+fn is_public_rpc(path: &str) -> bool {
     ["/distkv.v1.Kv/", "/distkv.v1.Coordination/", "/distkv.v1.Queues/", "/distkv.v1.Cluster/"]
         .iter()
         .any(|service| path.starts_with(service))
 }
 
-/// Until when a call is worked on, until when it is answered at the latest, and whether the caller has said so.
+/// Returns the processing deadline, the response deadline, and whether the caller set a timeout.
 fn deadline(headers: &http::HeaderMap) -> (Instant, Instant, bool) {
     let now = Instant::now();
-    let (time, spare, said) = match said(headers) {
-        None => (TIMEOUT, SPARE, false),
+    let (time, margin, explicit) = match parse_timeout(headers) {
+        None => (DEFAULT_TIMEOUT, DEADLINE_MARGIN, false),
         Some(time) => {
-            let spare = (time / 10).min(SPARE);
-            (time.saturating_sub(spare), spare, true)
+            let margin = (time / 10).min(DEADLINE_MARGIN);
+            (time.saturating_sub(margin), margin, true)
         }
     };
-    (now + time, now + time + spare / 2, said)
+    (now + time, now + time + margin / 2, explicit)
 }
 
-/// How long the caller waits: the header `grpc-timeout`, a number and a unit (gRPC over HTTP2, "Requests").
-fn said(headers: &http::HeaderMap) -> Option<Duration> {
-    let said = headers.get("grpc-timeout")?.to_str().ok()?;
-    let (number, unit) = said.split_at_checked(said.len().checked_sub(1)?)?;
+/// Parses the `grpc-timeout` header: a number and a unit (gRPC over HTTP2, "Requests").
+fn parse_timeout(headers: &http::HeaderMap) -> Option<Duration> {
+    let header = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (number, unit) = header.split_at_checked(header.len().checked_sub(1)?)?;
     let number = number.parse::<u32>().ok()?;
     let unit = match unit {
         "H" => Duration::from_secs(3600),
@@ -151,62 +150,68 @@ fn said(headers: &http::HeaderMap) -> Option<Duration> {
         "n" => Duration::from_nanos(1),
         _ => return None,
     };
-    Some(unit.saturating_mul(number).min(LONGEST))
+    Some(unit.saturating_mul(number).min(MAX_TIMEOUT))
 }
 
-fn late() -> Error {
+fn timeout_error() -> Error {
     Error::new(Kind::Timeout, "timed out handling the call")
 }
 
-/// What tonic refuses by itself is a request that it cannot read; its caller is told as for any other error.
-fn explained(response: http::Response<Body>) -> http::Response<Body> {
+/// Adds typed error details to a status that tonic generated for a request that it cannot read.
+fn with_error_details(response: http::Response<Body>) -> http::Response<Body> {
     let headers = response.headers();
     if !headers.contains_key("grpc-status") || headers.contains_key("grpc-status-details-bin") {
         return response;
     }
     let Some(refusal) = Status::from_header_map(headers) else { return response };
-    let (kind, what) = match refusal.code() {
+    let (kind, summary) = match refusal.code() {
         Code::Ok => return response,
         Code::Unimplemented => (Kind::Unsupported, "this node does not support the gRPC method"),
         Code::OutOfRange => (Kind::TooLarge, "the request is too large"),
         _ => (Kind::InvalidArgument, "cannot decode the request"),
     };
     let error = match refusal.message() {
-        "" => Error::new(kind, what),
-        said => Error::new(kind, what).because(said),
+        "" => Error::new(kind, summary),
+        cause => Error::new(kind, summary).because(cause),
     };
-    match refusal.message().contains("compressed-flag") {
-        true => gzip::malformed(&error).into_http(),
-        false => status(&error).into_http(),
-    }
+    status(&error).into_http()
 }
 
-/// The body of a request, which takes room for its message.
-struct Receiving {
+/// A request body that reserves memory for its message.
+struct RequestBody {
     body: Body,
-    room: Arc<Room>,
+    permit: Arc<MemoryPermit>,
+    /// Whether the headers declare gzip encoding.
+    gzip: bool,
     prefix: [u8; PREFIX],
-    /// How much has come, and how much is to come as far as is known.
-    came: usize,
-    whole: usize,
-    /// Runs while nothing comes.
+    /// Bytes received, and bytes expected in total once the prefix is known.
+    received: usize,
+    expected: usize,
+    /// Runs while no data arrives.
     idle: Option<Pin<Box<Sleep>>>,
 }
 
-impl Receiving {
-    fn new(body: Body, room: Arc<Room>) -> Receiving {
-        Receiving { body, room, prefix: [0; PREFIX], came: 0, whole: usize::MAX, idle: None }
+impl RequestBody {
+    fn new(body: Body, permit: Arc<MemoryPermit>, gzip: bool) -> RequestBody {
+        RequestBody {
+            body,
+            permit,
+            gzip,
+            prefix: [0; PREFIX],
+            received: 0,
+            expected: usize::MAX,
+            idle: None,
+        }
     }
 
-    /// Takes note of what has come.
-    fn note(&mut self, data: &[u8]) -> Result<()> {
-        let before = self.came;
-        self.came += data.len();
+    fn record_chunk(&mut self, data: &[u8]) -> Result<()> {
+        let before = self.received;
+        self.received += data.len();
         if before < PREFIX {
-            for (place, byte) in self.prefix.iter_mut().skip(before).zip(data) {
-                *place = *byte;
+            for (slot, byte) in self.prefix.iter_mut().skip(before).zip(data) {
+                *slot = *byte;
             }
-            if self.came >= PREFIX {
+            if self.received >= PREFIX {
                 let [_, length @ ..] = self.prefix;
                 let bytes = u32::from_be_bytes(length) as usize;
                 if bytes > limits::MESSAGE_BYTES {
@@ -214,18 +219,29 @@ impl Receiving {
                         .with("bytes", bytes)
                         .with("limit", limits::MESSAGE_BYTES));
                 }
-                self.room.grow(bytes)?;
-                self.whole = PREFIX + bytes;
+                self.permit.grow(bytes)?;
+                self.expected = PREFIX + bytes;
             }
         }
-        if self.came > self.whole {
-            return Err(Error::new(Kind::InvalidArgument, "more than one message in a request"));
+        if self.received > self.expected {
+            return Err(Error::invalid_argument("more than one message in a request"));
         }
         Ok(())
     }
+
+    /// Rejects a compressed message without a declared encoding. Tonic would too, but with the same status code as
+    /// for other framing errors.
+    fn check_compression(&self) -> Result<(), Status> {
+        if self.gzip || self.received < PREFIX || !matches!(self.prefix, [1, ..]) {
+            return Ok(());
+        }
+        let cause = "protocol error: received message with compressed-flag but no grpc-encoding was specified";
+        let error = Error::invalid_argument("cannot decode the request").because(cause);
+        Err(gzip::malformed(&error))
+    }
 }
 
-impl Stream for Receiving {
+impl Stream for RequestBody {
     type Item = Result<Bytes, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -234,22 +250,25 @@ impl Stream for Receiving {
             match Pin::new(&mut this.body).poll_frame(context) {
                 Poll::Ready(Some(Ok(frame))) => {
                     this.idle = None;
-                    // Nothing is expected behind the message.
+                    // Trailers are ignored.
                     let Ok(data) = frame.into_data() else { continue };
-                    let noted = this.note(&data).map_err(|error| status(&error));
-                    return Poll::Ready(Some(noted.map(|()| data)));
+                    let recorded = this.record_chunk(&data).map_err(|error| status(&error));
+                    return Poll::Ready(Some(
+                        recorded.and_then(|()| this.check_compression()).map(|()| data),
+                    ));
                 }
-                Poll::Ready(Some(Err(lost))) => return Poll::Ready(Some(Err(lost))),
+                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => {
-                    let idle =
-                        this.idle.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALLED)));
+                    let idle = this
+                        .idle
+                        .get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_TIMEOUT)));
                     ready!(idle.as_mut().poll(context));
                     let error = Error::new(
                         Kind::Unavailable,
                         "timed out waiting for the rest of the request",
                     )
-                    .with("waited_ms", STALLED.as_millis());
+                    .with("waited_ms", STALL_TIMEOUT.as_millis());
                     return Poll::Ready(Some(Err(status(&error))));
                 }
             }

@@ -10,9 +10,9 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
-use super::dns::Names;
-use super::framing::{self, LINK_PATH, lost};
-use super::keepalive::{PING, PING_ANSWER, Pings};
+use super::dns::Resolver;
+use super::framing::{self, LINK_PATH, link_lost};
+use super::keepalive::{KeepaliveTimer, PING_INTERVAL, PING_TIMEOUT};
 use super::socket::Socket;
 use super::{HTTP_FRAME, Incoming, Outgoing};
 use crate::rpc::link::activity::Activity;
@@ -22,14 +22,13 @@ use crate::types::access::Principal;
 use crate::types::config::check_address;
 use crate::types::{Error, Kind, Result};
 
-/// Dials an address and opens a stream. The connection lives as long as the stream, and is watched while anything is
-/// under way over it.
+/// Dials an address and opens a stream. The connection lives as long as the stream, and is pinged while in use.
 ///
 /// # Errors
-/// `InvalidArgument` for an address that makes no sense, otherwise `Unavailable`.
+/// `InvalidArgument` for an invalid address, otherwise `Unavailable`.
 pub(in crate::rpc) async fn dial(
     address: &str,
-    names: Names,
+    resolver: Resolver,
     window: u32,
     activity: Activity,
     security: &Security,
@@ -37,33 +36,33 @@ pub(in crate::rpc) async fn dial(
     check_address(address)?;
     let origin: http::Uri =
         format!("http://{address}{LINK_PATH}").parse().map_err(|error| unavailable(&error))?;
-    let mut connector = HttpConnector::new_with_resolver(names);
+    let mut connector = HttpConnector::new_with_resolver(resolver);
     connector.set_nodelay(true);
-    let ends = Mutex::new(None);
+    let endpoints = Mutex::new(None);
     let connect = || {
         let connecting = connector.call(origin.clone());
         async {
             let tcp = connecting.await.map_err(|error| unavailable(&error))?.into_inner();
             let found = tcp.local_addr().and_then(|local| Ok((local, tcp.peer_addr()?)));
-            *ends.lock() = Some(found.map_err(|error| unavailable(&error))?);
+            *endpoints.lock() = Some(found.map_err(|error| unavailable(&error))?);
             Ok(Socket::new(tcp))
         }
     };
     let (mut stream, remote) = security.connect(address, connect).await?;
     let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
-    let mut unverified = ends.into_inner().filter(|_| !encrypted);
-    if let Some(ends) = unverified
+    let mut unverified = endpoints.into_inner().filter(|_| !encrypted);
+    if let Some(endpoints) = unverified
         && security
-            .authenticate_host(&mut stream, address, ends)
+            .authenticate_host(&mut stream, address, endpoints)
             .await
             .map_err(|error| unavailable(&error))?
     {
         unverified = None;
     }
     let (mut requests, connection) = Builder::new(TokioExecutor::new())
-        .timer(Pings { activity, accepted: false })
-        .keep_alive_interval(PING)
-        .keep_alive_timeout(PING_ANSWER)
+        .timer(KeepaliveTimer { activity, accepted: false })
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(window)
         .initial_connection_window_size(window)
@@ -71,7 +70,7 @@ pub(in crate::rpc) async fn dial(
         .handshake(TokioIo::new(stream))
         .await
         .map_err(|error| unavailable(&error))?;
-    // It ends with the stream; whoever has that hears how.
+    // The task ends with the stream, which reports any error.
     tokio::spawn(connection.map(drop));
     let (outgoing, body) = framing::request_body();
     let mut request = http::Request::post(origin)
@@ -86,31 +85,30 @@ pub(in crate::rpc) async fn dial(
     let request = request.body(body).map_err(|error| unavailable(&error))?;
     let body = call(&mut requests, request).await?;
     security.check_server(unverified).await?;
-    let incoming = framing::packets(body);
-    Ok((
-        outgoing,
-        incoming.take_until(when_woken(async move { remote.invalidated().await })).boxed(),
-        principal,
-    ))
+    let invalidated = when_woken(async move { remote.invalidated().await });
+    Ok((outgoing, framing::packets(body).take_until(invalidated).boxed(), principal))
 }
 
 /// Sends the headers of a link's request, and returns the body of the response.
 async fn call(requests: &mut SendRequest<Body>, request: http::Request<Body>) -> Result<Body> {
-    let failed = |error: hyper::Error| lost(Status::from_error(error.into()).message());
+    let failed = |error: hyper::Error| link_lost(Status::from_error(error.into()).message());
     requests.ready().await.map_err(failed)?;
     let response = requests.send_request(request).await.map_err(failed)?;
     framing::check_status(response.headers())?;
     if response.status() != http::StatusCode::OK {
-        return Err(lost(format!("the server answered with HTTP status {}", response.status())));
+        return Err(link_lost(format!(
+            "the server answered with HTTP status {}",
+            response.status()
+        )));
     }
     Ok(Body::new(response.into_body()))
 }
 
-/// What the transport says first is only that it failed: what happened stands beneath.
+/// Reports the root cause, because the transport's top-level error is generic.
 fn unavailable(error: &dyn std::error::Error) -> Error {
     let mut cause = error;
-    while let Some(beneath) = cause.source() {
-        cause = beneath;
+    while let Some(source) = cause.source() {
+        cause = source;
     }
     Error::new(Kind::Unavailable, format!("could not connect: {cause}"))
 }

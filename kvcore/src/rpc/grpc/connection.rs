@@ -13,47 +13,42 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::connection_limit::Slot;
-use crate::rpc::link::activity::{Active, Activity, Usage};
+use crate::rpc::link::activity::{Activity, ActivityGuard, Usage};
 use crate::rpc::when_woken::when_woken;
 use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
 
-/// How long whoever connects may take until the hello is said.
-const HELLO: Duration = Duration::from_secs(5);
-/// How long the last words may take after the end.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for sending final frames before the connection is closed.
+const LINGER: Duration = Duration::from_millis(200);
 /// How much is read from a connection that has yet to authenticate.
 const UNAUTHENTICATED_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
-    /// Nothing but bytes came yet, of whatever kind.
+enum State {
+    /// No request has arrived yet.
     Connected,
-    /// Plain calls come over it. It may stay for as long as it answers pings.
-    Visited,
-    /// A link was asked for. A connection carries one in its life.
-    Entered,
-    /// The hello was said and found good.
-    Greeted,
-    /// The link is gone.
-    Over,
+    /// Carries public RPCs. Stays open as long as pings are acknowledged.
+    Public,
+    /// A link was requested. A connection carries at most one.
+    Handshaking,
+    /// The link's handshake succeeded.
+    Established,
+    /// The link has closed.
+    Closed,
 }
 
-/// Lets a link tell the connection beneath it how far it got. The connection ends with the last
-/// `Door` to it, or when nothing came through it in time.
-pub(in crate::rpc) struct Door(Doorbell);
+/// Reports a link's progress to its connection, which closes when the guard is dropped or the handshake times out.
+pub(in crate::rpc) struct LinkGuard(ConnectionHandle);
 
-impl Door {
-    /// What is under way over the connection, so that it is pinged meanwhile.
+impl LinkGuard {
     pub(in crate::rpc) fn activity(&self) -> Activity {
         self.0.activity.clone()
     }
 
-    /// Notes that the hello was said and found good.
-    pub(in crate::rpc) fn greeted(&self) {
-        self.0.slot.greeted();
-
-        self.0.stage.send_replace(Stage::Greeted);
+    pub(in crate::rpc) fn mark_established(&self) {
+        self.0.slot.mark_established();
+        self.0.state.send_replace(State::Established);
     }
 
     /// Checks that a client may keep this connection.
@@ -62,31 +57,35 @@ impl Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for LinkGuard {
     fn drop(&mut self) {
-        self.0.stage.send_replace(Stage::Over);
+        self.0.state.send_replace(State::Closed);
     }
 }
 
-/// What a connection tells those who serve requests over it.
+/// Connection state shared with the services that handle its requests.
 #[derive(Clone)]
-pub(super) struct Doorbell {
-    stage: Arc<watch::Sender<Stage>>,
+pub(super) struct ConnectionHandle {
+    state: Arc<watch::Sender<State>>,
     activity: Activity,
     slot: Arc<Slot>,
 }
 
-impl Doorbell {
-    /// Opens the door; nothing if that was done before.
-    pub(super) fn enter(&self) -> Option<Door> {
-        let first = self.stage.send_if_modified(|stage| {
-            let first = *stage == Stage::Connected;
+impl ConnectionHandle {
+    /// Claims the connection for a link; `None` if it is already in use.
+    pub(super) fn begin_link(&self) -> Option<LinkGuard> {
+        self.set_first_use(State::Handshaking).then(|| LinkGuard(self.clone()))
+    }
+
+    /// Enters `next` if the connection is still unused. Returns whether it was.
+    fn set_first_use(&self, next: State) -> bool {
+        self.state.send_if_modified(|state| {
+            let first = *state == State::Connected;
             if first {
-                *stage = Stage::Entered;
+                *state = next;
             }
             first
-        });
-        first.then(|| Door(self.clone()))
+        })
     }
 
     /// Counts the connection in a user's share.
@@ -94,28 +93,22 @@ impl Doorbell {
         self.slot.charge(user)
     }
 
-    /// Notes that a plain call has come, unless the connection is one too many.
-    pub(super) fn visit(&self) -> Result<()> {
+    /// Records a public RPC. Fails if the connection exceeds the limit for clients.
+    pub(super) fn mark_public(&self) -> Result<()> {
         self.slot.check_client()?;
-        self.stage.send_if_modified(|stage| {
-            let first = *stage == Stage::Connected;
-            if first {
-                *stage = Stage::Visited;
-            }
-            first
-        });
+        self.set_first_use(State::Public);
         Ok(())
     }
 }
 
-/// A TCP connection that fails when its time is up: no hello, its link gone, or the server stopped.
-/// So neither silence nor garbage nor a half-open connection can stay.
+/// A TCP connection that fails once the handshake times out, its link closes or the server stops.
+/// This removes silent, malformed and half-open connections.
 pub(super) struct Connection {
     _registration: NotInherited,
     tcp: TcpStream,
-    bell: Doorbell,
+    handle: ConnectionHandle,
     expiry: BoxFuture<'static, ()>,
-    over: bool,
+    expired: bool,
     /// Bytes that may still be read before authentication; `None` without a limit.
     allowance: Option<usize>,
 }
@@ -127,24 +120,23 @@ impl Connection {
         restricted: bool,
         stop: watch::Receiver<bool>,
     ) -> Connection {
-        let stage = Arc::new(watch::Sender::new(Stage::Connected));
+        let state = Arc::new(watch::Sender::new(State::Connected));
         let activity = Activity::default();
         let expiry =
-            Box::pin(when_woken(expiry(stage.subscribe(), activity.begin(Usage::Call), stop)));
-        let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
+            Box::pin(when_woken(expiry(state.subscribe(), activity.begin(Usage::Call), stop)));
+        let handle = ConnectionHandle { state, activity, slot: Arc::new(slot) };
         Connection {
             _registration: NotInherited::new(&tcp),
             tcp,
-            bell,
+            handle,
             expiry,
-            over: false,
+            expired: false,
             allowance: restricted.then_some(UNAUTHENTICATED_BYTES),
         }
     }
 
-    /// For those who serve what comes over it.
-    pub(super) fn bell(&self) -> Doorbell {
-        self.bell.clone()
+    pub(super) fn handle(&self) -> ConnectionHandle {
+        self.handle.clone()
     }
 
     /// Waits for the first byte, without consuming it.
@@ -158,22 +150,20 @@ impl Connection {
         Ok(byte[0])
     }
 
-    /// Tells whether the connection has authenticated by now, without keeping it alive.
+    /// Returns a check for whether the connection has authenticated. It does not keep the connection alive.
     pub(super) fn authenticated(&self) -> impl Fn() -> bool + Send + use<> {
-        let stage = self.bell.stage.subscribe();
-        move || matches!(*stage.borrow(), Stage::Visited | Stage::Greeted)
+        let state = self.handle.state.subscribe();
+        move || matches!(*state.borrow(), State::Public | State::Established)
     }
 
-    /// What is under way over it.
     pub(super) fn activity(&self) -> Activity {
-        self.bell.activity.clone()
+        self.handle.activity.clone()
     }
 
-    /// Fails once the time is up. Only reads ask: a connection always waits for its next byte, so
-    /// that is where the end is noticed.
+    /// Fails once the connection has expired. Checking on reads is enough, because a read is always pending.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        self.over = self.over || self.expiry.as_mut().poll(context).is_ready();
-        if self.over {
+        self.expired = self.expired || self.expiry.as_mut().poll(context).is_ready();
+        if self.expired {
             return Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the connection's handshake or shutdown timed out",
@@ -183,29 +173,29 @@ impl Connection {
     }
 }
 
-/// Returns when the connection's time is up. It counts as active during the handshake. After that a link tracks its own
+/// Returns when the connection expires. It counts as active during the handshake. After that a link tracks its own
 /// activity, and a public connection is pinged like an idle one.
 async fn expiry(
-    mut stage: watch::Receiver<Stage>,
-    active: Active,
+    mut state: watch::Receiver<State>,
+    active: ActivityGuard,
     mut stop: watch::Receiver<bool>,
 ) {
-    // The waits themselves fail only when what they wait for is gone, which is an end as well.
+    // A wait fails only if its sender was dropped, which also ends the connection.
     let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
-    let left = async {
-        let greeted =
-            stage.wait_for(|stage| matches!(stage, Stage::Visited | Stage::Greeted | Stage::Over));
-        let greeted = tokio::time::timeout(HELLO, greeted).await.is_ok();
+    let finished = async {
+        let established = state
+            .wait_for(|state| matches!(state, State::Public | State::Established | State::Closed));
+        let established = tokio::time::timeout(HANDSHAKE_TIMEOUT, established).await.is_ok();
         drop(active);
-        if greeted {
-            drop(stage.wait_for(|stage| *stage == Stage::Over).await);
+        if established {
+            drop(state.wait_for(|state| *state == State::Closed).await);
         }
     };
     tokio::select! {
         () = stopped => {}
-        () = left => {}
+        () = finished => {}
     }
-    tokio::time::sleep(LAST_WORDS).await;
+    tokio::time::sleep(LINGER).await;
 }
 
 impl AsyncRead for Connection {
@@ -217,15 +207,16 @@ impl AsyncRead for Connection {
         self.check(context)?;
         if self.allowance == Some(0) {
             if !self.authenticated()() {
-                // `check` has registered the waker for a change of stage and for the timeout.
+                // `check` has registered the waker for a change of state and for the timeout.
                 return Poll::Pending;
             }
             self.allowance = None;
         }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.tcp).poll_read(context, buffer);
-        self.allowance =
-            self.allowance.map(|left| left.saturating_sub(buffer.filled().len() - before));
+        self.allowance = self
+            .allowance
+            .map(|remaining| remaining.saturating_sub(buffer.filled().len() - before));
         read
     }
 }

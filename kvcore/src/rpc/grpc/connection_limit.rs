@@ -10,15 +10,15 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::types::os::{descriptor_limit, reserved_descriptors};
-use crate::types::{Budget, Error, Kind, Owner, Result, Room};
+use crate::types::{Budget, Error, Kind, MemoryPermit, Owner, Result};
 
 /// Connections that one listener holds, besides the excess ones.
-const CONNECTIONS: usize = 4096;
+const MAX_CONNECTIONS: usize = 4096;
 /// Connections that are accepted however many descriptors the host process uses.
 const GUARANTEED: usize = 16;
 
 /// The connection slots of one listener.
-pub(super) struct Admission {
+pub(super) struct ConnectionLimiter {
     regular: Arc<Semaphore>,
     excess: Arc<Semaphore>,
     /// Counts the connections of each user.
@@ -30,17 +30,17 @@ pub(super) struct Slot {
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     excess: bool,
     users: Budget,
-    charged: Mutex<Option<Room>>,
+    charged: Mutex<Option<MemoryPermit>>,
 }
 
-impl Admission {
-    pub(super) fn new() -> Admission {
+impl ConnectionLimiter {
+    pub(super) fn new() -> ConnectionLimiter {
         let excess = Semaphore::new(reserved_descriptors() as usize / 8);
         let available = descriptor_limit().saturating_sub(reserved_descriptors()) as usize;
-        let users = Budget::new(available.clamp(GUARANTEED, CONNECTIONS));
-        Admission {
+        let users = Budget::new(available.clamp(GUARANTEED, MAX_CONNECTIONS));
+        ConnectionLimiter {
             users,
-            regular: Arc::new(Semaphore::new(CONNECTIONS)),
+            regular: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             excess: Arc::new(excess),
         }
     }
@@ -49,7 +49,7 @@ impl Admission {
     pub(super) fn admit(&self, socket: RawFd) -> Option<Slot> {
         let allowed = socket.unsigned_abs()
             < descriptor_limit().saturating_sub(reserved_descriptors())
-            || self.regular.available_permits() > CONNECTIONS - GUARANTEED;
+            || self.regular.available_permits() > MAX_CONNECTIONS - GUARANTEED;
         let excess = !allowed || self.regular.available_permits() == 0;
         let permit =
             if excess { &self.excess } else { &self.regular }.clone().try_acquire_owned().ok()?;
@@ -84,11 +84,14 @@ impl Slot {
         if !self.excess {
             return Ok(());
         }
-        Err(Error::new(Kind::Overloaded, "the node has too many connections; close idle clients or raise its limit on open files").with("open_files_limit", descriptor_limit()).with("connection_limit", CONNECTIONS))
+        let message = "the node has too many connections; close idle clients or raise its limit on open files";
+        Err(Error::new(Kind::Overloaded, message)
+            .with("open_files_limit", descriptor_limit())
+            .with("connection_limit", MAX_CONNECTIONS))
     }
 
     /// Frees an excess slot for the next handshake, once its connection has turned out to be a node's.
-    pub(super) fn greeted(&self) {
+    pub(super) fn mark_established(&self) {
         self.permit.lock().take_if(|_| self.excess);
     }
 }
@@ -99,8 +102,8 @@ mod tests {
 
     #[test]
     fn one_user_cannot_take_every_connection() {
-        let admission = Admission { users: Budget::new(64), ..Admission::new() };
-        let connect = |user| admission.admit(3).filter(|slot| slot.charge(Owner(user)).is_ok());
+        let limiter = ConnectionLimiter { users: Budget::new(64), ..ConnectionLimiter::new() };
+        let connect = |user| limiter.admit(3).filter(|slot| slot.charge(Owner(user)).is_ok());
         let mut held: Vec<_> = std::iter::from_fn(|| connect(1)).collect();
         assert_eq!(held.len(), 56);
         assert!(connect(2).is_some());

@@ -18,12 +18,12 @@ use crate::types::{Error, Kind, Result};
 /// The memory for the list items of one message. The largest valid packet needs less than half.
 const LIST_BYTES: usize = 32 * 1024 * 1024;
 /// A message of up to this size cannot exceed that.
-const SMALL: usize = 64 * 1024;
+const UNCHECKED_BYTES: usize = 64 * 1024;
 /// The strings in the lists of one message, without nested ones. No call takes nearly so many keys, and decoding a
 /// million would hold up a thread for tens of milliseconds.
-const STRINGS: usize = 64 * 1024;
+const MAX_STRINGS: usize = 64 * 1024;
 /// Prost's limit on nested messages.
-const DEPTH: u32 = 100;
+const MAX_DEPTH: u32 = 100;
 
 /// The kind of a field.
 pub(in crate::rpc) enum Field {
@@ -53,7 +53,7 @@ mod generated {
 /// # Errors
 /// `TooLarge` if it has too many list items; `InvalidArgument` if it is malformed.
 pub(in crate::rpc) fn decode<M: Schema>(encoded: Bytes) -> Result<M> {
-    if encoded.len() > SMALL {
+    if encoded.len() > UNCHECKED_BYTES {
         check::<M>(&encoded)?;
     }
     M::decode(encoded).map_err(malformed)
@@ -61,7 +61,7 @@ pub(in crate::rpc) fn decode<M: Schema>(encoded: Bytes) -> Result<M> {
 
 /// Checks the lists of a message of any size. Errors as [`decode`].
 pub(in crate::rpc) fn check<M: Schema>(encoded: &[u8]) -> Result<()> {
-    measure(encoded, M::field, DEPTH, &mut 0)
+    measure(encoded, M::field, MAX_DEPTH, &mut 0)
 }
 
 /// Adds the memory for the lists of a message to `total`.
@@ -92,7 +92,7 @@ fn measure(mut rest: &[u8], fields: fn(u32) -> Field, depth: u32, total: &mut us
             // A packed number takes at least one byte.
             Field::Numbers => *total += size_of::<u64>() * content.len().max(1),
         }
-        if *total > LIST_BYTES || strings > STRINGS {
+        if *total > LIST_BYTES || strings > MAX_STRINGS {
             return Err(Error::new(
                 Kind::TooLarge,
                 "the request has too many items; send fewer at once",
@@ -103,7 +103,7 @@ fn measure(mut rest: &[u8], fields: fn(u32) -> Field, depth: u32, total: &mut us
 }
 
 fn malformed(cause: impl ToString) -> Error {
-    Error::new(Kind::InvalidArgument, "cannot decode the request").because(cause.to_string())
+    Error::invalid_argument("cannot decode the request").because(cause.to_string())
 }
 
 /// The codec of the generated gRPC services, which sends `T` and receives `U`.
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn too_many_items_are_refused_in_lists_of_every_kind() {
-        let (first, second) = ([0x0a, 0].repeat(STRINGS + 1), [0x12, 0].repeat(1_100_000));
+        let (first, second) = ([0x0a, 0].repeat(MAX_STRINGS + 1), [0x12, 0].repeat(1_100_000));
         let packed = message::Quiesced { awake: vec![0; 5_000_000] }.encode_to_vec();
         for refused in [
             decode::<message::WriteRequest>(second.into()).map(drop),
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn small_messages_and_full_packets_are_within_the_limit() {
-        assert!(SMALL / 2 * size_of::<Frame>() <= LIST_BYTES);
+        assert!(UNCHECKED_BYTES / 2 * size_of::<Frame>() <= LIST_BYTES);
         let items = [
             size_of::<message::Value>(),
             size_of::<message::ReadResult>(),

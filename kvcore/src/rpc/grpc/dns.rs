@@ -15,25 +15,23 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tonic::codegen::Service;
 
-/// What a name was found to be; whoever has asked for it gets it.
-type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
+type LookupResult = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
-/// Looks names up as the system does, each on a thread of its own. That may take half a minute where nobody
-/// answers, and cannot be interrupted; who ends a runtime waits for those of its threads that are at work.
-/// Until it is over, whoever asks for the same name waits for the same thread: there is at most one for each.
+/// Runs the system resolver on a dedicated thread per name; concurrent lookups of a name share it. A lookup can take
+/// 30 s and cannot be interrupted, so on one of the runtime's threads it would block shutdown.
 #[derive(Clone, Default)]
-pub(in crate::rpc) struct Names {
-    in_flight: Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<Found>>>>>,
+pub(in crate::rpc) struct Resolver {
+    in_flight: Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<LookupResult>>>>>,
     /// How often each name with several addresses was dialed. Each dial begins with the next address.
     dials: Arc<Mutex<HashMap<String, usize>>>,
     /// The answer for every name, if set.
     fixed: Option<IpAddr>,
 }
 
-impl Names {
-    /// A resolver that leads to one address.
-    pub(in crate::rpc) fn fixed(ip: IpAddr) -> Names {
-        Names { fixed: Some(ip), ..Names::default() }
+impl Resolver {
+    /// A resolver that always returns `ip`.
+    pub(in crate::rpc) fn fixed(ip: IpAddr) -> Resolver {
+        Resolver { fixed: Some(ip), ..Resolver::default() }
     }
 
     /// All addresses of a host, with port 0.
@@ -51,15 +49,15 @@ impl Names {
         system: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<vec::IntoIter<SocketAddr>> {
         let found = match self.in_flight.lock().entry(name.clone()) {
-            Entry::Occupied(under_way) => under_way.get().clone(),
+            Entry::Occupied(pending) => pending.get().clone(),
             Entry::Vacant(free) => {
-                let (tell, found) = oneshot::channel();
-                let (names, name) = (self.clone(), name.clone());
+                let (sender, found) = oneshot::channel();
+                let (resolver, name) = (self.clone(), name.clone());
                 let look_up = move || {
                     let found = system(&name).map_err(Arc::new);
-                    names.in_flight.lock().remove(&name);
-                    // Nobody waits any more if the time for the connection is up.
-                    drop(tell.send(found));
+                    resolver.in_flight.lock().remove(&name);
+                    // The receivers are gone if the dial timed out.
+                    drop(sender.send(found));
                 };
                 std::thread::Builder::new().name("distkv-names".into()).spawn(look_up)?;
                 free.insert(found.shared()).clone()
@@ -73,7 +71,7 @@ impl Names {
     }
 }
 
-impl Service<Name> for Names {
+impl Service<Name> for Resolver {
     type Response = vec::IntoIter<SocketAddr>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
@@ -83,14 +81,14 @@ impl Service<Name> for Names {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        let names = self.clone();
+        let resolver = self.clone();
         Box::pin(async move {
-            let mut found = names.resolve(name.as_str()).await?;
+            let mut found = resolver.resolve(name.as_str()).await?;
             if let count @ 2.. = found.len() {
-                let mut dials = names.dials.lock();
-                let turn = dials.entry(name.to_string()).or_default();
-                found.rotate_left(*turn % count);
-                *turn = turn.wrapping_add(1);
+                let mut dials = resolver.dials.lock();
+                let dial_count = dials.entry(name.to_string()).or_default();
+                found.rotate_left(*dial_count % count);
+                *dial_count = dial_count.wrapping_add(1);
             }
             Ok(found.into_iter())
         })
@@ -104,23 +102,23 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_name_is_looked_up_once_at_a_time() {
-        let names = Names::default();
+    async fn concurrent_lookups_of_a_name_are_coalesced() {
+        let resolver = Resolver::default();
         let (answer, answers) = mpsc::channel();
-        let silent = move |_: &str| answers.recv().unwrap();
-        let mut first = names.clone().look_up("host".into(), silent).boxed();
+        let blocking = move |_: &str| answers.recv().unwrap();
+        let mut first = resolver.clone().look_up("host".into(), blocking).boxed();
         assert!(first.as_mut().now_or_never().is_none());
         let mut second =
-            names.clone().look_up("host".into(), |_| panic!("one is under way")).boxed();
+            resolver.clone().look_up("host".into(), |_| panic!("duplicate lookup")).boxed();
         assert!(second.as_mut().now_or_never().is_none());
-        // The first has no more time.
+        // The first caller times out.
         drop(first);
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         answer.send(Ok(vec![address])).unwrap();
         assert_eq!(second.await.unwrap().collect::<Vec<_>>(), [address]);
 
-        let gone = |_: &str| Err(io::Error::new(io::ErrorKind::NotFound, "no such host"));
-        let error = names.look_up("host".into(), gone).await.unwrap_err();
+        let not_found = |_: &str| Err(io::Error::new(io::ErrorKind::NotFound, "no such host"));
+        let error = resolver.look_up("host".into(), not_found).await.unwrap_err();
         assert_eq!(
             (error.kind(), error.to_string()),
             (io::ErrorKind::NotFound, "no such host".into())

@@ -18,21 +18,21 @@ use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
 use super::decode::decode;
-use super::sending::holding;
-use super::{Incoming, Outgoing, PACKET, PREFIX};
-use crate::rpc::link::send_queue::{Parcel, Parcels};
+use super::sending::with_guard;
+use super::{Incoming, MAX_PACKET_BYTES, Outgoing, PREFIX};
+use crate::rpc::link::send_queue::{OutgoingPacket, PacketStream};
 use crate::rpc::message::Packet;
 use crate::types::{Error, Kind, Result};
 
 /// The path of the call that carries a link.
 pub(super) const LINK_PATH: &str = "/distkv.v1.Peer/Link";
 /// How often the progress of a packet that arrives slowly is reported.
-const PROGRESS: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Progress is reported from this many bytes on, so never within a handshake.
-const LARGE: usize = 16 * 1024;
+const PROGRESS_MIN_BYTES: usize = 16 * 1024;
 
 /// The error that ends a link.
-pub(super) fn lost(cause: impl std::fmt::Display) -> Error {
+pub(super) fn link_lost(cause: impl std::fmt::Display) -> Error {
     Error::new(Kind::Unavailable, format!("the link was lost: {cause}"))
 }
 
@@ -42,7 +42,7 @@ pub(super) fn check_status(headers: &HeaderMap) -> Result<()> {
     let mut headers = headers.clone();
     headers.remove(Status::GRPC_STATUS_DETAILS);
     let failed = Status::from_header_map(&headers).filter(|status| status.code() != Code::Ok);
-    failed.map_or(Ok(()), |status| Err(lost(status.message())))
+    failed.map_or(Ok(()), |status| Err(link_lost(status.message())))
 }
 
 /// The body of a link's request, and the sender of its packets.
@@ -56,12 +56,12 @@ pub(super) fn response_body() -> (Outgoing, Body) {
 }
 
 fn body(trailers: Option<HeaderMap>) -> (Outgoing, Body) {
-    let (outgoing, parcels) = mpsc::channel(0);
-    (outgoing, Body::new(Encoder { parcels: parcels.flatten(), trailers }))
+    let (outgoing, packets) = mpsc::channel(0);
+    (outgoing, Body::new(Encoder { packets: packets.flatten(), trailers }))
 }
 
 struct Encoder {
-    parcels: stream::Flatten<mpsc::Receiver<Parcels>>,
+    packets: stream::Flatten<mpsc::Receiver<PacketStream>>,
     trailers: Option<HeaderMap>,
 }
 
@@ -73,9 +73,9 @@ impl HttpBody for Encoder {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Poll::Ready(match ready!(self.parcels.poll_next_unpin(context)) {
-            Some(Parcel { packet, held }) => {
-                Some(encode(&packet).map(|message| Frame::data(holding(message, held))))
+        Poll::Ready(match ready!(self.packets.poll_next_unpin(context)) {
+            Some(OutgoingPacket { packet, guards }) => {
+                Some(encode(&packet).map(|message| Frame::data(with_guard(message, guards))))
             }
             None => self.trailers.take().map(|trailers| Ok(Frame::trailers(trailers))),
         })
@@ -84,7 +84,7 @@ impl HttpBody for Encoder {
 
 fn encode(packet: &Packet) -> Result<Bytes, Status> {
     let length = packet.encoded_len();
-    let prefix = u32::try_from(length).ok().filter(|_| length <= PACKET);
+    let prefix = u32::try_from(length).ok().filter(|_| length <= MAX_PACKET_BYTES);
     let prefix = prefix.ok_or_else(|| Status::out_of_range(too_large(length)))?;
     let mut message = Vec::with_capacity(PREFIX + length);
     message.put_u8(0);
@@ -95,7 +95,7 @@ fn encode(packet: &Packet) -> Result<Bytes, Status> {
 }
 
 fn too_large(length: usize) -> String {
-    format!("a packet of {length} bytes exceeds the limit of {PACKET}")
+    format!("a packet of {length} bytes exceeds the limit of {MAX_PACKET_BYTES}")
 }
 
 /// The packets in a link's request or response. The stream ends after an error. An empty packet reports that more of a
@@ -110,7 +110,7 @@ pub(super) fn packets(body: Body) -> Incoming {
             }
             // The transport can reuse its read buffer only when no slice of it is left.
             chunk = Bytes::new();
-            if decoder.message.len() >= LARGE && begun.elapsed() >= PROGRESS {
+            if decoder.message.len() >= PROGRESS_MIN_BYTES && begun.elapsed() >= PROGRESS_INTERVAL {
                 return Ok(Some((Packet::default(), (body, chunk, decoder))));
             }
             match future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
@@ -119,9 +119,9 @@ pub(super) fn packets(body: Body) -> Incoming {
                     Err(frame) => frame.trailers_ref().map_or(Ok(()), check_status)?,
                 },
                 Some(Err(status)) if status.code() == Code::Cancelled => return Ok(None),
-                Some(Err(status)) => return Err(lost(status.message())),
+                Some(Err(status)) => return Err(link_lost(status.message())),
                 None if decoder.prefix_bytes == 0 => return Ok(None),
-                None => return Err(lost("the stream ended within a packet")),
+                None => return Err(link_lost("the stream ended within a packet")),
             }
         }
     };
@@ -153,10 +153,10 @@ impl Decoder {
         let [compressed, length @ ..] = self.prefix;
         let length = u32::from_be_bytes(length) as usize;
         if compressed != 0 {
-            return Err(lost("a packet has an invalid compression flag"));
+            return Err(link_lost("a packet has an invalid compression flag"));
         }
-        if length > PACKET {
-            return Err(lost(too_large(length)));
+        if length > MAX_PACKET_BYTES {
+            return Err(link_lost(too_large(length)));
         }
         let missing = length - self.message.len();
         self.message.reserve(missing);
@@ -164,7 +164,7 @@ impl Decoder {
         if self.message.len() < length {
             return Ok(None);
         }
-        decode(std::mem::take(self).message.freeze()).map(Some).map_err(lost)
+        decode(std::mem::take(self).message.freeze()).map(Some).map_err(link_lost)
     }
 }
 

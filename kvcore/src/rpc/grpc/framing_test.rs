@@ -55,7 +55,7 @@ async fn a_malformed_stream_ends_the_link_with_its_cause() {
         assert_eq!(error.kind(), Kind::Unavailable);
         assert!(error.to_string().contains(cause), "{error}");
     }
-    assert_eq!(encode(&packet(PACKET)).unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(encode(&packet(MAX_PACKET_BYTES)).unwrap_err().code(), Code::OutOfRange);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use super::PREFIX;
 use super::status::status;
-use crate::types::{Error, Kind, Result, Room};
+use crate::types::{Error, Kind, MemoryPermit, Result};
 
 const ENCODING: &str = "grpc-encoding";
 /// Compressed bytes that are decoded at once, into 1 MiB at most. Other tasks run in between.
@@ -21,7 +21,7 @@ const STEP: usize = 1024;
 /// The chunks of a request's body.
 pub(super) type Chunks = BoxStream<'static, Result<Bytes, Status>>;
 
-/// Removes the encoding header, and returns whether it says gzip.
+/// Removes the encoding header, and returns whether it is gzip.
 ///
 /// # Errors
 /// `Unsupported` for another compression.
@@ -34,9 +34,13 @@ pub(super) fn take_encoding(headers: &mut HeaderMap) -> Result<bool> {
     }
 }
 
-/// The same messages, uncompressed. Each may have `limit` bytes, which are taken from `room` if there is one.
-pub(super) fn decompress(chunks: Chunks, limit: usize, room: Option<Arc<Room>>) -> Chunks {
-    let decoder = Decoder { chunks, buffer: BytesMut::new(), limit, room };
+/// Decompresses messages of up to `limit` bytes each, and charges them to `permit` if given.
+pub(super) fn decompress(
+    chunks: Chunks,
+    limit: usize,
+    permit: Option<Arc<MemoryPermit>>,
+) -> Chunks {
+    let decoder = Decoder { chunks, buffer: BytesMut::new(), limit, permit };
     let next = |mut decoder: Decoder| async move {
         Ok(decoder.next().await?.map(|message| (message, decoder)))
     };
@@ -53,7 +57,7 @@ struct Decoder {
     chunks: Chunks,
     buffer: BytesMut,
     limit: usize,
-    room: Option<Arc<Room>>,
+    permit: Option<Arc<MemoryPermit>>,
 }
 
 impl Decoder {
@@ -79,7 +83,7 @@ impl Decoder {
                 Some(chunk) => self.buffer.extend_from_slice(&chunk),
                 None if self.buffer.is_empty() => return Ok(None),
                 None => {
-                    let error = Error::new(Kind::InvalidArgument, "the request is truncated");
+                    let error = Error::invalid_argument("the request is truncated");
                     return Err(status(&error));
                 }
             }
@@ -89,7 +93,7 @@ impl Decoder {
     /// Takes `&mut self` because the chunks are not `Sync`.
     async fn inflate(&mut self, compressed: Bytes) -> Result<Bytes> {
         let invalid = |error: std::io::Error| {
-            Error::new(Kind::InvalidArgument, "the request is not valid gzip").because(error)
+            Error::invalid_argument("the request is not valid gzip").because(error)
         };
         let (mut decoder, mut counted) = (MultiGzDecoder::new(vec![0; PREFIX]), 0);
         let mut slices = compressed.chunks(STEP).peekable();
@@ -101,12 +105,12 @@ impl Decoder {
             }
             let length = decoder.get_ref().len() - PREFIX;
             self.check(length)?;
-            self.room.iter().try_for_each(|room| room.grow(length - counted))?;
+            self.permit.iter().try_for_each(|permit| permit.grow(length - counted))?;
             counted = length;
         }
         let mut message = decoder.finish().map_err(invalid)?;
         let length = u32::try_from(message.len() - PREFIX).unwrap_or(u32::MAX).to_be_bytes();
-        message.iter_mut().skip(1).zip(length).for_each(|(place, byte)| *place = byte);
+        message.iter_mut().skip(1).zip(length).for_each(|(slot, byte)| *slot = byte);
         Ok(message.into())
     }
 
@@ -141,14 +145,14 @@ mod tests {
 
     fn decode(body: &[u8], limit: usize, quota: usize) -> Result<Vec<Bytes>, Code> {
         let chunks: Vec<_> = body.chunks(7).map(|part| Ok(Bytes::copy_from_slice(part))).collect();
-        let room = Arc::new(Budget::new(quota).take(0).unwrap());
-        let messages = decompress(stream::iter(chunks).boxed(), limit, Some(room)).try_collect();
+        let permit = Arc::new(Budget::new(quota).take(0).unwrap());
+        let messages = decompress(stream::iter(chunks).boxed(), limit, Some(permit)).try_collect();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(messages).map_err(|status| status.code())
     }
 
     #[test]
-    fn compressed_and_plain_messages_come_out_plain() {
+    fn decodes_mixed_compressed_and_uncompressed_messages() {
         let large: Vec<u8> = (0..4096_u32).flat_map(|number| number.pow(2).to_le_bytes()).collect();
         let body = [gzipped(&large), framed(0, b"plain"), gzipped(b"")].concat();
         let expected = [framed(0, &large), framed(0, b"plain"), framed(0, b"")];

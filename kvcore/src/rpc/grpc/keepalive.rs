@@ -17,36 +17,34 @@ use parking_lot::Mutex;
 use crate::rpc::link::activity::{Activity, Usage};
 use crate::rpc::when_woken::when_woken;
 
-/// Between two pings on a connection that is silent while something is under way.
-pub(super) const PING: Duration = Duration::from_millis(500);
-/// How long a ping may go unanswered: with the above, a silent peer is noticed after 2 s.
-pub(super) const PING_ANSWER: Duration = Duration::from_millis(1500);
+/// The ping interval of a silent connection with calls in flight.
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// Together with the interval, this detects a silent peer after 2 s.
+pub(super) const PING_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How much longer a node waits for a client, which may be paused or slow to read. No failover depends on that.
 const CLIENT_GRACE: Duration = Duration::from_secs(20);
 /// The extra time between two pings while only polls are in flight. Thousands of watchers may be connected to one node.
-const POLLING: Duration = Duration::from_secs(2);
-/// Between two pings while nothing is under way: often enough for whatever stands between the two and forgets
-/// connections, and to be rid of those whose other side is gone.
-const IDLE: Duration = Duration::from_secs(30);
+const POLL_EXTRA_INTERVAL: Duration = Duration::from_secs(2);
+/// The ping interval of an idle connection. Keeps middlebox state alive and detects dead peers.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The clock by which one connection is pinged.
-pub(super) struct Pings {
+pub(super) struct KeepaliveTimer {
     pub(super) activity: Activity,
     /// Whether the other side has dialed.
     pub(super) accepted: bool,
 }
 
-/// Mutable to its owner alone; the lock is there because hyper wants to share it.
-struct Due(Mutex<BoxFuture<'static, ()>>);
+/// The mutex is never locked; it only provides the `Sync` that hyper requires.
+struct KeepaliveSleep(Mutex<BoxFuture<'static, ()>>);
 
-impl Timer for Pings {
+impl Timer for KeepaliveTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
         self.sleep_until(self.now() + duration)
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        let due = when_woken(due(self.activity.clone(), self.accepted, deadline));
-        Box::pin(Due(Mutex::new(due.boxed())))
+        let due = when_woken(wait_until_due(self.activity.clone(), self.accepted, deadline));
+        Box::pin(KeepaliveSleep(Mutex::new(due.boxed())))
     }
 
     fn now(&self) -> Instant {
@@ -54,9 +52,9 @@ impl Timer for Pings {
     }
 }
 
-impl Sleep for Due {}
+impl Sleep for KeepaliveSleep {}
 
-impl Future for Due {
+impl Future for KeepaliveSleep {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -64,34 +62,33 @@ impl Future for Due {
     }
 }
 
-/// Returns at the deadline if something is under way then, else once something has been for as long as it takes to a
-/// ping.
-async fn due(activity: Activity, accepted: bool, deadline: Instant) {
+/// Returns at the deadline if a call is in flight, and otherwise once calls have been in flight for a ping interval.
+async fn wait_until_due(activity: Activity, accepted: bool, deadline: Instant) {
     // Hyper uses one timer for the interval and for the timeout. Only the timeout is longer than the interval.
-    let awaits_answer = deadline > tokio::time::Instant::now().into_std() + PING;
+    let awaits_ack = deadline > tokio::time::Instant::now().into_std() + PING_INTERVAL;
     tokio::time::sleep_until(deadline.into()).await;
-    let lasting = async {
+    let calling = async {
         while !activity.has(Usage::Call) {
-            activity.begun(Usage::Call).await;
-            tokio::time::sleep(PING).await;
+            activity.wait_for(Usage::Call).await;
+            tokio::time::sleep(PING_INTERVAL).await;
         }
     };
     let polling = async {
-        activity.begun(Usage::Poll).await;
-        if !awaits_answer {
-            tokio::time::sleep_until((deadline + POLLING).into()).await;
+        activity.wait_for(Usage::Poll).await;
+        if !awaits_ack {
+            tokio::time::sleep_until((deadline + POLL_EXTRA_INTERVAL).into()).await;
         }
     };
-    // Time is up when nothing was under way for so long, too.
-    drop(tokio::time::timeout(IDLE, select(pin!(lasting), pin!(polling))).await);
-    if !awaits_answer {
+    // The timer also fires after the idle interval.
+    drop(tokio::time::timeout(IDLE_INTERVAL, select(pin!(calling), pin!(polling))).await);
+    if !awaits_ack {
         return;
     }
     let grace =
         if accepted && !activity.is_between_nodes() { CLIENT_GRACE } else { Duration::ZERO };
     let mut until = tokio::time::Instant::from(deadline) + grace;
     loop {
-        until = activity.last_received().map_or(until, |at| until.max(at + PING_ANSWER + grace));
+        until = activity.last_received().map_or(until, |at| until.max(at + PING_TIMEOUT + grace));
         if until <= tokio::time::Instant::now() {
             return;
         }
@@ -105,42 +102,42 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_waits_longer_for_a_client_than_for_a_node() {
-        for (node, timeout) in [(true, PING_ANSWER), (false, PING_ANSWER + CLIENT_GRACE)] {
-            let pings = Pings { activity: Activity::default(), accepted: true };
+        for (node, timeout) in [(true, PING_TIMEOUT), (false, PING_TIMEOUT + CLIENT_GRACE)] {
+            let timer = KeepaliveTimer { activity: Activity::default(), accepted: true };
             let _active = (
-                pings.activity.begin(Usage::Call),
-                node.then(|| pings.activity.begin_between_nodes()),
+                timer.activity.begin(Usage::Call),
+                node.then(|| timer.activity.begin_between_nodes()),
             );
-            let begun = pings.now();
-            pings.sleep(PING_ANSWER).await;
-            assert_eq!(pings.now() - begun, timeout);
+            let begun = timer.now();
+            timer.sleep(PING_TIMEOUT).await;
+            assert_eq!(timer.now() - begun, timeout);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn polls_alone_lengthen_the_interval_but_not_the_timeout() {
         for (usages, interval, timeout) in [
-            (&[][..], PING + IDLE, PING_ANSWER + IDLE),
-            (&[Usage::Call], PING, PING_ANSWER),
-            (&[Usage::Poll], PING + POLLING, PING_ANSWER),
-            (&[Usage::Poll, Usage::Call], PING, PING_ANSWER),
+            (&[][..], PING_INTERVAL + IDLE_INTERVAL, PING_TIMEOUT + IDLE_INTERVAL),
+            (&[Usage::Call], PING_INTERVAL, PING_TIMEOUT),
+            (&[Usage::Poll], PING_INTERVAL + POLL_EXTRA_INTERVAL, PING_TIMEOUT),
+            (&[Usage::Poll, Usage::Call], PING_INTERVAL, PING_TIMEOUT),
         ] {
-            let pings = Pings { activity: Activity::default(), accepted: false };
-            let _active: Vec<_> = usages.iter().map(|usage| pings.activity.begin(*usage)).collect();
-            for (asked, expected) in [(PING, interval), (PING_ANSWER, timeout)] {
-                let begun = pings.now();
-                pings.sleep(asked).await;
-                assert_eq!(pings.now() - begun, expected, "{usages:?}");
+            let timer = KeepaliveTimer { activity: Activity::default(), accepted: false };
+            let _active: Vec<_> = usages.iter().map(|usage| timer.activity.begin(*usage)).collect();
+            for (requested, expected) in [(PING_INTERVAL, interval), (PING_TIMEOUT, timeout)] {
+                let begun = timer.now();
+                timer.sleep(requested).await;
+                assert_eq!(timer.now() - begun, expected, "{usages:?}");
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_interval_counts_from_the_last_frame_when_the_timer_is_set_late() {
-        let pings = Pings { activity: Activity::default(), accepted: false };
-        let (_active, last_frame) = (pings.activity.begin(Usage::Poll), pings.now());
-        tokio::time::advance(POLLING).await;
-        pings.sleep_until(last_frame + PING).await;
-        assert_eq!(pings.now() - last_frame, PING + POLLING);
+        let timer = KeepaliveTimer { activity: Activity::default(), accepted: false };
+        let (_active, last_frame) = (timer.activity.begin(Usage::Poll), timer.now());
+        tokio::time::advance(POLL_EXTRA_INTERVAL).await;
+        timer.sleep_until(last_frame + PING_INTERVAL).await;
+        assert_eq!(timer.now() - last_frame, PING_INTERVAL + POLL_EXTRA_INTERVAL);
     }
 }

@@ -23,11 +23,11 @@ use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
-use super::admission::Gate;
-use super::connection::{Connection, Doorbell};
-use super::connection_limit::Admission;
+use super::admission::AdmissionControl;
+use super::connection::{Connection, ConnectionHandle};
+use super::connection_limit::ConnectionLimiter;
 use super::framing::LINK_PATH;
-use super::keepalive::Pings;
+use super::keepalive::KeepaliveTimer;
 use super::status::status;
 use crate::rpc::accepted::{Accepted, Registry};
 use crate::rpc::handler::{Handler, Origin};
@@ -37,14 +37,14 @@ use crate::types::access::Principal;
 use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
 
-/// The pause after the system refused to accept, for want of descriptors, say.
+/// The delay after `accept` fails, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Connections that have yet to authenticate.
-const UNAUTHENTICATED: usize = 256;
+const MAX_UNAUTHENTICATED: usize = 256;
 /// Health checks that one connection may make without credentials.
 const ANONYMOUS_CHECKS: usize = 16;
 /// How long calls in flight may take to finish on a connection that is being closed.
-const DRAIN: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The security settings of a process, and the connections that it has accepted.
 #[derive(Default)]
@@ -66,22 +66,23 @@ impl Transport {
     }
 }
 
-/// Who opens a link. A refusal is sent in the link's handshake, where clients of every version understand it.
+/// The identity of a link's dialer. A refusal is sent in the link's handshake, where clients of every version understand it.
 pub(super) type LinkOrigin = Arc<Result<Origin>>;
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 pub(super) struct Acceptor {
     pub(super) transport: Arc<Transport>,
     pub(super) handler: Option<Arc<dyn Handler>>,
     pub(super) http: Builder<TokioExecutor>,
-    pub(super) gate: Gate,
+    pub(super) admission_control: AdmissionControl,
     pub(super) stop: watch::Receiver<bool>,
 }
 
 impl Acceptor {
     /// Accepts connections until it is stopped, then waits for them to end.
     pub(super) async fn run(self: Arc<Self>, listener: TcpListener) {
-        let (admission, restricted) = (Admission::new(), self.transport.security.is_restricted());
+        let (limiter, restricted) =
+            (ConnectionLimiter::new(), self.transport.security.is_restricted());
         let registration = NotInherited::new(&listener);
         let (mut tasks, mut pending, mut failing) = (JoinSet::new(), VecDeque::new(), false);
         loop {
@@ -100,9 +101,9 @@ impl Acceptor {
                     continue;
                 }
             };
-            // Closing an excess connection tells its owner sooner than leaving it in the backlog.
+            // Closing an excess connection fails the client sooner than leaving it in the backlog.
             let (Some(slot), Ok(()), Ok(local)) =
-                (admission.admit(tcp.as_raw_fd()), tcp.set_nodelay(true), tcp.local_addr())
+                (limiter.admit(tcp.as_raw_fd()), tcp.set_nodelay(true), tcp.local_addr())
             else {
                 continue;
             };
@@ -117,7 +118,7 @@ impl Acceptor {
             if restricted {
                 pending.push_back((task, authenticated));
                 pending.retain(|(task, authenticated)| !task.is_finished() && !authenticated());
-                if pending.len() > UNAUTHENTICATED
+                if pending.len() > MAX_UNAUTHENTICATED
                     && let Some((oldest, _)) = pending.pop_front()
                 {
                     oldest.abort();
@@ -141,24 +142,26 @@ impl Acceptor {
         peer: SocketAddr,
     ) -> io::Result<()> {
         let (security, registered) = (&self.transport.security, self.transport.accepted.add(peer));
-        let (bell, mut http) = (connection.bell(), self.http.clone());
-        http.timer(Pings { activity: connection.activity(), accepted: true });
+        let (handle, mut http) = (connection.handle(), self.http.clone());
+        http.timer(KeepaliveTimer { activity: connection.activity(), accepted: true });
         let first_byte = if security.is_restricted() { connection.first_byte().await? } else { 0 };
         let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
         let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());
         let (checks, source) =
             (AtomicUsize::new(0), (peer.ip(), Owner::connection(peer), &registered.accepted));
         let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-            let (mut gate, mut request) = (self.gate.clone(), request.map(Body::new));
-            request.extensions_mut().insert(bell.clone());
-            let authenticated = self.authenticate(&remote, source, &bell, &checks, &mut request);
+            let (mut admission_control, mut request) =
+                (self.admission_control.clone(), request.map(Body::new));
+            request.extensions_mut().insert(handle.clone());
+            let authenticated = self.authenticate(&remote, source, &handle, &checks, &mut request);
             let handler = self.handler.clone();
             async move {
                 if let Err(error) = authenticated {
                     return Ok(status(&error).into_http());
                 }
-                poll_fn(|context| gate.poll_ready(context)).await?;
-                gate.call(request)
+                poll_fn(|context| admission_control.poll_ready(context)).await?;
+                admission_control
+                    .call(request)
                     .await
                     .inspect(|response| count_rejection(handler.as_deref(), response))
             }
@@ -175,7 +178,7 @@ impl Acceptor {
             ended = served.as_mut() => return ended.map_err(io::Error::other),
             () = when_woken(closing) => served.as_mut().graceful_shutdown(),
         }
-        tokio::time::timeout(DRAIN, served).await?.map_err(io::Error::other)
+        tokio::time::timeout(DRAIN_TIMEOUT, served).await?.map_err(io::Error::other)
     }
 
     /// Attaches its origin to a request.
@@ -183,7 +186,7 @@ impl Acceptor {
         &self,
         remote: &Remote,
         (ip, owner, accepted): (IpAddr, Owner, &Arc<Accepted>),
-        bell: &Doorbell,
+        handle: &ConnectionHandle,
         checks: &AtomicUsize,
         request: &mut http::Request<Body>,
     ) -> Result<()> {
@@ -206,7 +209,7 @@ impl Acceptor {
         let origin = origin.map(|origin| Origin { connection: Some(accepted.clone()), ..origin });
         let origin = origin.and_then(|origin| match origin.principal.may_be_node() {
             true => Ok(Origin { owner, ..origin }),
-            false => bell.charge(origin.owner).map(|()| origin),
+            false => handle.charge(origin.owner).map(|()| origin),
         });
         if request.uri().path() == LINK_PATH {
             request.extensions_mut().insert(LinkOrigin::new(origin));

@@ -18,7 +18,7 @@
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 
-use super::link::send_queue::Parcels;
+use super::link::send_queue::PacketStream;
 use super::message::Packet;
 use crate::types::{Result, limits};
 
@@ -38,30 +38,29 @@ mod services;
 mod socket;
 mod status;
 
-pub(super) use connection::Door;
-pub(super) use dns::Names;
+pub(super) use connection::LinkGuard;
+pub(super) use dns::Resolver;
 pub(super) use listener::Transport;
 
-/// Packets to the other side. It sends one stream of them after another.
-pub(super) type Outgoing = mpsc::Sender<Parcels>;
+/// Packets to the peer. The streams are sent one after another.
+pub(super) type Outgoing = mpsc::Sender<PacketStream>;
 /// Packets from the other side.
 pub(super) type Incoming = BoxStream<'static, Result<Packet>>;
 
-/// What may be under way, in bytes, before the other side has read it: one in so many bytes of the requests that
-/// it holds at once, within these bounds.
-const WINDOW_SHARE: usize = 16;
-const WINDOWS: [u32; 2] = [1024 * 1024, 16 * 1024 * 1024];
+/// The flow-control window is the in-flight byte limit divided by this, clamped to `WINDOW_BOUNDS`.
+const WINDOW_DIVISOR: usize = 16;
+const WINDOW_BOUNDS: [u32; 2] = [1024 * 1024, 16 * 1024 * 1024];
 /// The largest HTTP/2 frame. A ping waits for no more than one of them.
 const HTTP_FRAME: u32 = 128 * 1024;
-/// The largest packet: one message and what frames it.
-const PACKET: usize = limits::MESSAGE_BYTES + 512 * 1024;
-/// What stands before a message: whether it is compressed, and its length.
+/// One message plus framing.
+const MAX_PACKET_BYTES: usize = limits::MESSAGE_BYTES + 512 * 1024;
+/// The gRPC message prefix: a compression flag and a length.
 const PREFIX: usize = 5;
 /// The largest request to the health and reflection services, in bytes.
-const QUESTION: usize = 16 * 1024;
+const MAX_AUXILIARY_BYTES: usize = 16 * 1024;
 
-/// The window of each connection and stream of a process that holds requests of so many bytes at once.
+/// The flow-control window of each connection and stream.
 pub(super) fn window(inflight_bytes: usize) -> u32 {
-    let [least, most] = WINDOWS;
-    u32::try_from(inflight_bytes / WINDOW_SHARE).unwrap_or(most).clamp(least, most)
+    let [min, max] = WINDOW_BOUNDS;
+    u32::try_from(inflight_bytes / WINDOW_DIVISOR).unwrap_or(max).clamp(min, max)
 }

@@ -12,38 +12,37 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::types::Room;
+use crate::types::MemoryPermit;
 
-/// The same bytes, which keep `held` until they are dropped.
-pub(super) fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(Piece { bytes, _held: held })
+/// Keeps `guard` alive until the returned bytes are dropped.
+pub(super) fn with_guard(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(GuardedBytes { bytes, _guard: guard })
 }
 
-/// Bytes that hold something until they are sent, or are not to be sent any more.
-struct Piece<H> {
+struct GuardedBytes<H> {
     bytes: Bytes,
-    _held: H,
+    _guard: H,
 }
 
-impl<H> AsRef<[u8]> for Piece<H> {
+impl<H> AsRef<[u8]> for GuardedBytes<H> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
 /// The response to a public RPC, whose chunks share the call's reservation.
-pub(super) struct Sending {
+pub(super) struct ResponseBody {
     body: Body,
-    room: Arc<Room>,
+    permit: Arc<MemoryPermit>,
 }
 
-impl Sending {
-    pub(super) fn body(body: Body, room: Arc<Room>) -> Body {
-        Body::new(Sending { body, room })
+impl ResponseBody {
+    pub(super) fn body(body: Body, permit: Arc<MemoryPermit>) -> Body {
+        Body::new(ResponseBody { body, permit })
     }
 }
 
-impl HttpBody for Sending {
+impl HttpBody for ResponseBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -52,12 +51,12 @@ impl HttpBody for Sending {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        let piece = |bytes: Bytes| {
-            let share = this.room.split(bytes.len());
-            holding(bytes, share)
+        let attach_permit = |bytes: Bytes| {
+            let share = this.permit.split(bytes.len());
+            with_guard(bytes, share)
         };
         let frame = Pin::new(&mut this.body).poll_frame(context);
-        frame.map_ok(|frame| frame.map_data(piece))
+        frame.map_ok(|frame| frame.map_data(attach_permit))
     }
 
     fn is_end_stream(&self) -> bool {

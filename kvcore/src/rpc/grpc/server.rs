@@ -20,14 +20,14 @@ use tonic::{Request, Status};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use super::admission::Gate;
-use super::connection::{Door, Doorbell};
+use super::admission::AdmissionControl;
+use super::connection::{ConnectionHandle, LinkGuard};
 use super::framing::{self, LINK_PATH};
-use super::keepalive::{PING, PING_ANSWER};
+use super::keepalive::{PING_INTERVAL, PING_TIMEOUT};
 use super::listener::{Acceptor, LinkOrigin, Transport};
-use super::services::Plain;
-use super::{HTTP_FRAME, Incoming, Outgoing, PACKET, QUESTION};
-use crate::rpc::gateway::Front;
+use super::services::PublicServices;
+use super::{HTTP_FRAME, Incoming, MAX_AUXILIARY_BYTES, MAX_PACKET_BYTES, Outgoing};
+use crate::rpc::gateway::Gateway;
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
 use crate::rpc::message::coordination_server::CoordinationServer;
@@ -36,96 +36,90 @@ use crate::rpc::message::queues_server::QueuesServer;
 use crate::rpc::message::{DESCRIPTORS, peer_server};
 use crate::types::{Error, Result, limits};
 
-/// Plain calls that one connection may have under way. A link or a watch is one, for all its life.
-const STREAMS: u32 = 4096;
-/// Headers of a request, in bytes.
-const HEADERS: u32 = 16 * 1024;
+/// Concurrent calls per connection. A link or a watch counts as one for its lifetime.
+const MAX_STREAMS: u32 = 4096;
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
+/// The health check names that report whether the node is serving. The empty name is the server as a whole.
+const HEALTH_SERVICES: &[&str] =
+    &["", "distkv.v1.Kv", "distkv.v1.Coordination", "distkv.v1.Queues", "distkv.v1.Cluster"];
 
-/// Takes each link that comes in.
-pub(in crate::rpc) type Accept =
-    Arc<dyn Fn(Outgoing, Incoming, Door, Result<Origin>) -> Result<()> + Send + Sync + 'static>;
+/// The callback for each incoming link.
+pub(in crate::rpc) type Accept = Arc<
+    dyn Fn(Outgoing, Incoming, LinkGuard, Result<Origin>) -> Result<()> + Send + Sync + 'static,
+>;
 
-/// Accepts links, and plain calls if there is a front for them, until `stop` says so or its sender is gone. Returns when
-/// the last connection has ended; they end at once when this is dropped.
+/// Serves links, and public RPCs if there is a gateway, until `stop` is set or its sender is dropped. Returns when the
+/// last connection has closed. Dropping the future closes all connections.
 pub(in crate::rpc) async fn serve(
     listener: TcpListener,
     window: u32,
     transport: Arc<Transport>,
     handler: Option<Arc<dyn Handler>>,
     accept: Accept,
-    front: Option<Arc<dyn Front>>,
+    gateway: Option<Arc<dyn Gateway>>,
     stop: watch::Receiver<bool>,
 ) {
-    let mut routes = Routes::new(Links { accept });
+    let mut routes = Routes::new(PeerService { accept });
     let (mut reporting, mut budget) = (None, None);
-    if let Some(front) = front {
-        budget = Some(front.budget());
+    if let Some(gateway) = gateway {
+        budget = Some(gateway.budget());
         let (reporter, health) = tonic_health::server::health_reporter();
         reporter.set_service_status("liveness", ServingStatus::Serving).await;
         reporting = Some(futures::future::join(
-            report(
-                reporter.clone(),
-                &[
-                    "",
-                    "distkv.v1.Kv",
-                    "distkv.v1.Coordination",
-                    "distkv.v1.Queues",
-                    "distkv.v1.Cluster",
-                ],
-                front.serves(),
-            ),
-            report(reporter, &["serving"], front.serves_some()),
+            report(reporter.clone(), HEALTH_SERVICES, gateway.serves()),
+            report(reporter, &["serving"], gateway.serves_some()),
         ));
-        let plain = Plain(front);
-        let kv = KvServer::new(plain.clone())
+        let services = PublicServices(gateway);
+        let kv = KvServer::new(services.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
-            .max_encoding_message_size(PACKET);
-        let coordination = CoordinationServer::new(plain.clone())
+            .max_encoding_message_size(MAX_PACKET_BYTES);
+        let coordination = CoordinationServer::new(services.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
-            .max_encoding_message_size(PACKET);
-        let queues = QueuesServer::new(plain.clone())
+            .max_encoding_message_size(MAX_PACKET_BYTES);
+        let queues = QueuesServer::new(services.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
-            .max_encoding_message_size(PACKET);
-        let health = health.max_decoding_message_size(QUESTION);
+            .max_encoding_message_size(MAX_PACKET_BYTES);
+        let health = health.max_decoding_message_size(MAX_AUXILIARY_BYTES);
         routes = routes
-            .add_service(InterceptedService::new(kv, visit))
-            .add_service(InterceptedService::new(coordination, visit))
-            .add_service(InterceptedService::new(queues, visit))
-            .add_service(InterceptedService::new(ClusterServer::new(plain), visit))
-            .add_service(InterceptedService::new(health, visit_health));
-        // Clients ask in either of two versions.
-        let (one, alpha) = (reflection().build_v1(), reflection().build_v1alpha());
-        match (one, alpha) {
-            (Ok(one), Ok(alpha)) => {
-                let one = one.max_decoding_message_size(QUESTION);
-                let alpha = alpha.max_decoding_message_size(QUESTION);
+            .add_service(InterceptedService::new(kv, mark_public))
+            .add_service(InterceptedService::new(coordination, mark_public))
+            .add_service(InterceptedService::new(queues, mark_public))
+            .add_service(InterceptedService::new(ClusterServer::new(services), mark_public))
+            .add_service(InterceptedService::new(health, mark_health_check));
+        // Clients use either version of the reflection API.
+        let (v1, alpha) = (reflection().build_v1(), reflection().build_v1alpha());
+        match (v1, alpha) {
+            (Ok(v1), Ok(alpha)) => {
+                let v1 = v1.max_decoding_message_size(MAX_AUXILIARY_BYTES);
+                let alpha = alpha.max_decoding_message_size(MAX_AUXILIARY_BYTES);
                 routes = routes
-                    .add_service(InterceptedService::new(one, visit))
-                    .add_service(InterceptedService::new(alpha, visit));
+                    .add_service(InterceptedService::new(v1, mark_public))
+                    .add_service(InterceptedService::new(alpha, mark_public));
             }
             (Err(error), _) | (_, Err(error)) => {
                 tracing::error!(%error, "cannot start gRPC reflection");
             }
         }
     }
-    let gate = Gate::new(routes, budget);
+    let admission_control = AdmissionControl::new(routes, budget);
     let mut http = Builder::new(TokioExecutor::new());
-    http.keep_alive_interval(PING)
-        .keep_alive_timeout(PING_ANSWER)
+    http.keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
         .initial_stream_window_size(window)
         .initial_connection_window_size(window)
         .max_frame_size(HTTP_FRAME)
-        .max_concurrent_streams(STREAMS)
-        .max_header_list_size(HEADERS);
-    let serving = Arc::new(Acceptor { transport, handler, http, gate, stop }).run(listener);
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_header_list_size(MAX_HEADER_BYTES);
+    let accepting =
+        Arc::new(Acceptor { transport, handler, http, admission_control, stop }).run(listener);
     match reporting {
-        None => serving.await,
+        None => accepting.await,
         Some(reporting) => {
             tokio::select! {
                 // Reporting first, because the health service starts out as `SERVING`.
                 biased;
                 (never, _) = reporting => match never {},
-                () = serving => {}
+                () = accepting => {}
             }
         }
     }
@@ -157,33 +151,33 @@ async fn report(
     }
 }
 
-/// Lets the connection know that plain calls come over it.
-fn visit(request: Request<()>) -> Result<Request<()>, Status> {
-    if let Some(bell) = request.extensions().get::<Doorbell>() {
-        bell.visit().map_err(|error| super::status::status(&error))?;
+/// Marks the connection as carrying public RPCs.
+fn mark_public(request: Request<()>) -> Result<Request<()>, Status> {
+    if let Some(handle) = request.extensions().get::<ConnectionHandle>() {
+        handle.mark_public().map_err(|error| super::status::status(&error))?;
     }
     Ok(request)
 }
 
-/// As [`visit`], but a health check is answered on an excess connection too, until its handshake timeout closes it.
-fn visit_health(request: Request<()>) -> Result<Request<()>, Status> {
+/// As [`mark_public`], but an excess connection may make health checks until its handshake timeout.
+fn mark_health_check(request: Request<()>) -> Result<Request<()>, Status> {
     if request.extensions().get::<Origin>().is_some() {
-        drop(request.extensions().get::<Doorbell>().map(Doorbell::visit));
+        drop(request.extensions().get::<ConnectionHandle>().map(ConnectionHandle::mark_public));
     }
     Ok(request)
 }
 
 /// The `Peer` service.
 #[derive(Clone)]
-struct Links {
+struct PeerService {
     accept: Accept,
 }
 
-impl NamedService for Links {
+impl NamedService for PeerService {
     const NAME: &'static str = peer_server::SERVICE_NAME;
 }
 
-impl Service<http::Request<Body>> for Links {
+impl Service<http::Request<Body>> for PeerService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Ready<Result<Self::Response, Infallible>>;
@@ -197,24 +191,24 @@ impl Service<http::Request<Body>> for Links {
     }
 }
 
-impl Links {
+impl PeerService {
     fn link(&self, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
         if request.uri().path() != LINK_PATH {
             return Err(Status::unimplemented(""));
         }
-        let bell = request.extensions().get::<Doorbell>();
-        let door = bell.and_then(Doorbell::enter);
-        let door = door.ok_or_else(|| {
+        let handle = request.extensions().get::<ConnectionHandle>();
+        let guard = handle.and_then(ConnectionHandle::begin_link);
+        let guard = guard.ok_or_else(|| {
             Status::failed_precondition(
                 "this connection has already carried a link; open a new connection",
             )
         })?;
         let origin =
             request.extensions().get::<LinkOrigin>().map_or(Ok(Origin::default()), |origin| {
-                Result::as_ref(origin).cloned().map_err(Error::again)
+                Result::as_ref(origin).cloned().map_err(Error::duplicate)
             });
         let (outgoing, body) = framing::response_body();
-        (self.accept)(outgoing, framing::packets(request.into_body()), door, origin)
+        (self.accept)(outgoing, framing::packets(request.into_body()), guard, origin)
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let mut response = http::Response::new(body);
         response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);

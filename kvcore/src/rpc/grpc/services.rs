@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::status::status;
-use crate::rpc::gateway::{Call, Front};
+use crate::rpc::gateway::{Call, Gateway};
 use crate::rpc::message::cluster_server::Cluster;
 use crate::rpc::message::coordination_server::Coordination;
 use crate::rpc::message::kv_server::Kv;
@@ -16,33 +16,33 @@ use crate::rpc::message::{self, colocate, request};
 use crate::types::key_groups::QUEUES;
 use crate::types::{Error, Result};
 
-/// The services, over whoever answers.
+/// Implements the services by delegating to the gateway.
 #[derive(Clone)]
-pub(super) struct Plain(pub(super) Arc<dyn Front>);
+pub(super) struct PublicServices(pub(super) Arc<dyn Gateway>);
 
-/// What is asked, and what the gate has noted of the call.
-fn opened<T>(mut request: Request<T>) -> Result<(T, Call), Status> {
+/// Returns the message and the context that admission control attached.
+fn split_request<T>(mut request: Request<T>) -> Result<(T, Call), Status> {
     let call = request.extensions_mut().remove::<Call>();
     let call =
         call.ok_or_else(|| status(&Error::internal("the call bypassed admission control")))?;
     Ok((request.into_inner(), call))
 }
 
-fn answer<T>(result: Result<T>) -> Result<Response<T>, Status> {
+fn to_response<T>(result: Result<T>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| status(&error))
 }
 
-/// Implements a service. Each listed unary call goes to the method of [`Front`] with the same name.
+/// Implements a service. Each listed unary call goes to the method of [`Gateway`] with the same name.
 macro_rules! service {
     ($service:ident { $($name:ident($request:ident) -> $response:ident,)* } $($streams:tt)*) => {
         #[tonic::async_trait]
-        impl $service for Plain {
+        impl $service for PublicServices {
             $(async fn $name(
                 &self,
                 request: Request<message::$request>,
             ) -> Result<Response<message::$response>, Status> {
-                let (request, call) = opened(request)?;
-                answer(self.0.$name(request, call).await)
+                let (request, call) = split_request(request)?;
+                to_response(self.0.$name(request, call).await)
             })*
 
             $($streams)*
@@ -69,7 +69,7 @@ service! {
         &self,
         request: Request<message::ScanRequest>,
     ) -> Result<Response<Self::ScanStream>, Status> {
-        let (request, call) = opened(request)?;
+        let (request, call) = split_request(request)?;
         let pages = self.0.scan(request, call);
         Ok(Response::new(pages.map(|page| page.map_err(|error| status(&error))).boxed()))
     }
@@ -94,9 +94,9 @@ service! {
         &self,
         request: Request<message::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (request, call) = opened(request)?;
+        let (request, call) = split_request(request)?;
         let responses = self.0.watch(request, call).await;
-        answer(responses.map(|all| all.map(|next| next.map_err(|error| status(&error))).boxed()))
+        to_response(responses.map(|all| all.map(|next| next.map_err(|error| status(&error))).boxed()))
     }
 }
 
@@ -119,49 +119,46 @@ service! {
     }
 }
 
-impl Plain {
-    /// What is asked and answered as over a link.
-    async fn ask<Asked, Answered>(
-        &self,
-        request: Request<Asked>,
-    ) -> Result<Response<Answered>, Status>
+impl PublicServices {
+    /// Handles a request that has the same messages as over a link.
+    async fn dispatch<Req, Resp>(&self, request: Request<Req>) -> Result<Response<Resp>, Status>
     where
-        request::Body: From<Asked>,
-        Answered: TryFrom<message::reply::Body, Error = Error>,
+        request::Body: From<Req>,
+        Resp: TryFrom<message::reply::Body, Error = Error>,
     {
-        let (request, call) = opened(request)?;
-        answer(self.0.ask(request.into(), call).await.and_then(Answered::try_from))
+        let (request, call) = split_request(request)?;
+        to_response(self.0.ask(request.into(), call).await.and_then(Resp::try_from))
     }
 }
 
 #[tonic::async_trait]
-impl Cluster for Plain {
+impl Cluster for PublicServices {
     async fn get_status(
         &self,
         request: Request<message::GetStatusRequest>,
     ) -> Result<Response<message::GetStatusResponse>, Status> {
-        answer(self.0.status(opened(request)?.1).await)
+        to_response(self.0.status(split_request(request)?.1).await)
     }
 
     async fn describe(
         &self,
         request: Request<message::Describe>,
     ) -> Result<Response<message::Described>, Status> {
-        self.ask(request).await
+        self.dispatch(request).await
     }
 
     async fn routes(
         &self,
         request: Request<message::Route>,
     ) -> Result<Response<message::Routes>, Status> {
-        self.ask(request).await
+        self.dispatch(request).await
     }
 
     async fn plan(
         &self,
         request: Request<message::Plan>,
     ) -> Result<Response<message::Planned>, Status> {
-        self.ask(request).await
+        self.dispatch(request).await
     }
 
     async fn colocate(
@@ -170,14 +167,14 @@ impl Cluster for Plain {
     ) -> Result<Response<message::ColocateResponse>, Status> {
         let request =
             request.map(|rule| message::Colocate { subject: Some(colocate::Subject::Rule(rule)) });
-        Ok(self.ask(request).await?.map(|_: message::Colocated| message::ColocateResponse {}))
+        Ok(self.dispatch(request).await?.map(|_: message::Colocated| message::ColocateResponse {}))
     }
 
     async fn list_colocations(
         &self,
         request: Request<message::ListColocationsRequest>,
     ) -> Result<Response<message::ListColocationsResponse>, Status> {
-        let listed = self.ask(request.map(|_| message::Colocate { subject: None })).await?;
+        let listed = self.dispatch(request.map(|_| message::Colocate { subject: None })).await?;
         Ok(listed.map(|message::Colocated { mut rules }| {
             rules.retain(|rule| rule.prefix != QUEUES);
             message::ListColocationsResponse { rules }
@@ -188,6 +185,6 @@ impl Cluster for Plain {
         &self,
         request: Request<message::Manage>,
     ) -> Result<Response<message::Managed>, Status> {
-        self.ask(request).await
+        self.dispatch(request).await
     }
 }

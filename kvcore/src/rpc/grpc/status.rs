@@ -7,10 +7,10 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::types::{Error, Kind};
 
-/// What the details say they are of.
+/// The `ErrorInfo` domain.
 const DOMAIN: &str = "distkv";
 
-/// An error as a status: with a `google.rpc.ErrorInfo` that has its kind.
+/// Converts an error to a status whose `google.rpc.ErrorInfo` holds its kind.
 pub(super) fn status(error: &Error) -> Status {
     let kind = error.kind();
     let mut metadata = HashMap::from([
@@ -50,7 +50,7 @@ fn code(kind: Kind) -> Code {
     }
 }
 
-/// The name of a kind as `ErrorInfo` wants it: `SessionExpired` is `SESSION_EXPIRED`.
+/// The `ErrorInfo` reason of a kind: `SessionExpired` becomes `SESSION_EXPIRED`.
 fn reason(kind: Kind) -> String {
     let mut reason = String::new();
     for letter in kind.to_string().chars() {
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_can_be_told_from_its_details() {
+    fn details_identify_every_error_kind() {
         for kind in Kind::ALL {
             let status = status(&Error::new(*kind, "something").at_revision(7));
             let details = status.get_error_details();

@@ -6,10 +6,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// What a connection is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Usage {
-    /// Something that should finish soon.
+    /// An operation that should finish soon.
     Call,
     /// A poll for changes. A client with a watch always has some in flight.
     Poll,
@@ -24,7 +23,7 @@ struct State {
 }
 
 impl State {
-    fn of(&mut self, usage: Usage) -> &mut usize {
+    fn count_mut(&mut self, usage: Usage) -> &mut usize {
         if usage == Usage::Call { &mut self.calls } else { &mut self.polls }
     }
 
@@ -41,42 +40,40 @@ struct Shared {
     first_poll: Notify,
 }
 
-/// What is under way over one connection. Cheap to clone; clones share the state.
+/// Counts the operations in flight on one connection. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Activity(Arc<Shared>);
 
-/// One thing that is under way until this is dropped.
+/// Counts one operation as in flight until dropped.
 #[derive(Debug)]
-pub(crate) struct Active(Activity, Usage);
+pub(crate) struct ActivityGuard(Activity, Usage);
 
 impl Activity {
-    /// Notes that something more is under way.
-    pub(crate) fn begin(&self, usage: Usage) -> Active {
+    pub(crate) fn begin(&self, usage: Usage) -> ActivityGuard {
         let mut state = self.0.state.lock();
-        *state.of(usage) += 1;
-        if *state.of(usage) == 1 {
+        *state.count_mut(usage) += 1;
+        if *state.count_mut(usage) == 1 {
             drop(state);
-            self.first(usage).notify_waiters();
+            self.notifier(usage).notify_waiters();
         }
-        Active(self.clone(), usage)
+        ActivityGuard(self.clone(), usage)
     }
 
-    fn first(&self, usage: Usage) -> &Notify {
+    fn notifier(&self, usage: Usage) -> &Notify {
         if usage == Usage::Call { &self.0.first_call } else { &self.0.first_poll }
     }
 
-    /// Notes that a packet, or part of one, has arrived.
-    pub(crate) fn note_received(&self) {
+    /// Records that a packet, or part of one, has arrived.
+    pub(crate) fn record_received(&self) {
         self.0.state.lock().received = Some(Instant::now());
     }
 
-    /// When that last happened.
     pub(crate) fn last_received(&self) -> Option<Instant> {
         self.0.state.lock().received
     }
 
     /// Marks the connection as one between two nodes, which is always in use.
-    pub(crate) fn begin_between_nodes(&self) -> Active {
+    pub(crate) fn begin_between_nodes(&self) -> ActivityGuard {
         self.0.state.lock().between_nodes = true;
         self.begin(Usage::Call)
     }
@@ -85,22 +82,22 @@ impl Activity {
         self.0.state.lock().between_nodes
     }
 
-    /// Whether anything of that kind is under way.
+    /// Whether an operation of that kind is in flight.
     pub(crate) fn has(&self, usage: Usage) -> bool {
         self.0.state.lock().has(usage)
     }
 
-    /// Waits until something of that kind has begun. It may have ended by then.
-    pub(crate) async fn begun(&self, usage: Usage) {
-        let notified = self.first(usage).notified();
+    /// Waits until an operation of that kind has begun. It may have ended by then.
+    pub(crate) async fn wait_for(&self, usage: Usage) {
+        let notified = self.notifier(usage).notified();
         if !self.has(usage) {
             notified.await;
         }
     }
 }
 
-impl Drop for Active {
+impl Drop for ActivityGuard {
     fn drop(&mut self) {
-        *self.0.0.state.lock().of(self.1) -= 1;
+        *self.0.0.state.lock().count_mut(self.1) -= 1;
     }
 }

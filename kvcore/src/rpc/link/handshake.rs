@@ -7,31 +7,30 @@ use std::collections::BTreeSet;
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
 
-use super::send_queue::Parcels;
+use super::send_queue::PacketStream;
 use crate::rpc::convert;
 use crate::rpc::handler::Caller;
 use crate::rpc::message::{Frame, Hello, Packet, frame};
 use crate::types::config::check_address;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
-/// The version of the conversation. A process that speaks another one is refused.
+/// A peer with another protocol version is rejected.
 const PROTOCOL: u32 = 1;
-/// By how much the clocks of two nodes may differ, in milliseconds: as much as those of a client and a leader.
-const CLOCKS_MS: u64 = 300_000;
+/// The maximum clock skew between two nodes, the same as between a client and a leader.
+const MAX_CLOCK_SKEW_MS: u64 = 300_000;
 
-/// Who this process is, as it tells the others.
+/// The identity that this process sends in handshakes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
-    /// Its id, or nothing for a client.
+    /// Its node id; `None` for a client.
     pub node: Option<NodeId>,
-    /// Its cluster, or nothing as long as it has none. A client that starts with none keeps to the
-    /// first cluster that it meets.
+    /// Its cluster, if any. A client without one adopts the first cluster that it connects to.
     pub cluster: Option<ClusterId>,
-    /// Where others may dial it, `host:port`; empty for a client.
+    /// Its advertised `host:port`; empty for a client.
     pub address: String,
 }
 
-/// What a node answered to a probe.
+/// A node's response to a probe.
 #[derive(Clone, Debug)]
 pub struct Probed {
     /// The address that it advertises.
@@ -49,7 +48,7 @@ pub struct Probed {
 }
 
 impl Identity {
-    /// What to send over a link, one for snapshots only if `bulk`, at that time of the wall clock.
+    /// Builds the handshake message at wall-clock time `time_ms`. `bulk` marks a snapshot link.
     pub(crate) fn hello(&self, bulk: bool, time_ms: u64) -> Hello {
         Hello {
             protocol: PROTOCOL,
@@ -63,11 +62,11 @@ impl Identity {
         }
     }
 
-    /// Judges what the other side sent, at that time of the wall clock.
+    /// Validates the peer's handshake at wall-clock time `time_ms`.
     ///
     /// # Errors
     /// `Unsupported` for another protocol, `WrongCluster` for another cluster, `InvalidArgument` for
-    /// an address or an id that makes no sense, `Unavailable` for a node whose clock differs too much.
+    /// an invalid address or id, `Unavailable` for a node with too much clock skew.
     pub(crate) fn admit(&self, theirs: Hello, time_ms: u64) -> Result<Caller> {
         if theirs.protocol != PROTOCOL {
             return Err(Error::new(
@@ -90,17 +89,17 @@ impl Identity {
             _ => {}
         }
         let node = convert::node_id(theirs.node);
-        let told = theirs.time_ms != 0 && time_ms != 0;
-        let differ = theirs.time_ms.abs_diff(time_ms);
-        // Log time follows the largest clock of any leader: one that is far ahead has answers forgotten early.
-        if node.is_some() && self.node.is_some() && told && differ > CLOCKS_MS {
+        let both_known = theirs.time_ms != 0 && time_ms != 0;
+        let skew_ms = theirs.time_ms.abs_diff(time_ms);
+        // Log time follows the latest clock of any leader, so a fast clock would expire cached replies early.
+        if node.is_some() && self.node.is_some() && both_known && skew_ms > MAX_CLOCK_SKEW_MS {
             return Err(Error::new(
                 Kind::Unavailable,
                 "the clocks of two nodes differ by too much; synchronize them",
             )
             .with("theirs_ms", theirs.time_ms)
             .with("ours_ms", time_ms)
-            .with("limit_ms", CLOCKS_MS));
+            .with("limit_ms", MAX_CLOCK_SKEW_MS));
         }
         let address = (!theirs.address.is_empty()).then_some(theirs.address);
         if let Some(address) = &address {
@@ -113,7 +112,7 @@ impl Identity {
 /// Sends one frame, in a packet of its own.
 pub(crate) async fn send<O>(outgoing: &mut O, body: frame::Body) -> Result<()>
 where
-    O: Sink<Parcels> + Unpin,
+    O: Sink<PacketStream> + Unpin,
 {
     let packet = Packet { log_sequence: 0, frames: vec![Frame { call: 0, body: Some(body) }] };
     outgoing
@@ -122,10 +121,10 @@ where
         .map_err(|_| unavailable("the connection closed before the handshake"))
 }
 
-/// Waits for the other side's hello, which comes in a packet of its own.
+/// Waits for the peer's handshake, which arrives in its own packet.
 ///
 /// # Errors
-/// What the other side refused us with; `Unavailable` if the stream ends or holds something else.
+/// The peer's rejection; `Unavailable` if the stream ends or holds another frame.
 pub(crate) async fn receive<I>(incoming: &mut I) -> Result<Hello>
 where
     I: Stream<Item = Result<Packet>> + Unpin,
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_tells_who_is_there() {
+    fn handshake_identifies_the_peer() {
         let node = Identity {
             node: Some(NodeId(7)),
             cluster: Some(ClusterId(1)),
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_handshake_is_rejected() {
         let hello = ours(None).hello(false, NOW);
         let protocol = Hello { protocol: 2, ..hello.clone() };
         assert_eq!(refusal(&ours(None), protocol), Kind::Unsupported);
@@ -197,13 +196,13 @@ mod tests {
     #[test]
     fn nodes_whose_clocks_differ_refuse_each_other() {
         let node = |id| Identity { node: Some(NodeId(id)), ..Identity::default() };
-        for theirs in [NOW - CLOCKS_MS, NOW + CLOCKS_MS, 0] {
+        for theirs in [NOW - MAX_CLOCK_SKEW_MS, NOW + MAX_CLOCK_SKEW_MS, 0] {
             node(1).admit(node(2).hello(false, theirs), NOW).unwrap();
         }
-        for theirs in [NOW - CLOCKS_MS - 1, NOW + CLOCKS_MS + 1, u64::MAX, 1] {
+        for theirs in [NOW - MAX_CLOCK_SKEW_MS - 1, NOW + MAX_CLOCK_SKEW_MS + 1, u64::MAX, 1] {
             let error = node(1).admit(node(2).hello(false, theirs), NOW).unwrap_err();
             assert_eq!(error.kind(), Kind::Unavailable);
-            // A client stamps nothing.
+            // Clients do not timestamp log entries.
             node(1).admit(Identity::default().hello(false, theirs), NOW).unwrap();
             Identity::default().admit(node(2).hello(false, theirs), NOW).unwrap();
         }

@@ -9,139 +9,131 @@ use futures::future::Either;
 use prost::Message;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::activity::{Active, Activity, Usage};
-use super::send_queue::Lane;
-use super::{LONGEST_WAIT, Link};
+use super::activity::{Activity, ActivityGuard, Usage};
+use super::send_queue::{PriorityClass, ReplyGuard};
+use super::{Link, MAX_TIMEOUT};
 use crate::rpc::convert;
-use crate::rpc::handler::{Caller, Handler, answer};
+use crate::rpc::handler::{Caller, Handler, run_handler};
 use crate::rpc::message::{Execute, Request, execute, request};
 use crate::rpc::operation::{Description, Priority, Retry, describe};
-use crate::types::{Budget, Error, Kind, Owner, Result, Room};
+use crate::types::{Budget, Error, Kind, MemoryPermit, Owner, Result};
 
-/// Requests of each class that one link may have handled at once.
-const REQUESTS: usize = 4096;
-/// About what a request takes while it is handled, besides its own bytes.
+/// Concurrent requests per class and link.
+const MAX_REQUESTS: usize = 4096;
+/// Approximate bytes per request in flight, excluding its encoded size.
 const OVERHEAD: usize = 4096;
 
-/// What all links of a process may hold in bytes: of requests being handled, and of answers not yet sent.
+/// Process-wide memory quotas for requests in flight and unsent replies.
 ///
-/// What replicas say to each other is counted apart from all else: requests of clients wait for
-/// commits, commits wait for replicas, and so the former must never use up the room of the latter. Large answers
-/// are apart as well: who asks for much and reads slowly keeps nobody from writing. So are requests that wait for a change
-/// or a lock, which must not keep out the writes that they wait for.
+/// Raft requests have a separate quota, because client requests wait for them and must not starve them. So do large
+/// replies, so that a slow reader cannot block writes; and requests that wait for a change or a lock, so that they
+/// cannot block the writes that they wait for.
 #[derive(Clone)]
 pub(crate) struct Budgets {
     replicas: Budget,
     others: Budget,
     waiting: Budget,
-    answers: Budget,
+    replies: Budget,
 }
 
 impl Budgets {
-    /// That many bytes of each.
+    /// Each quota gets `bytes`.
     pub(crate) fn new(bytes: usize) -> Budgets {
         Budgets {
             replicas: Budget::new(bytes),
             others: Budget::new(bytes),
             waiting: Budget::new(bytes),
-            answers: Budget::new(bytes),
+            replies: Budget::new(bytes),
         }
     }
 
-    /// How many bytes of large answers are not sent yet.
+    /// Bytes of unsent large replies.
     #[cfg(test)]
-    pub(crate) fn answers(&self) -> usize {
-        self.answers.used()
+    pub(crate) fn replies(&self) -> usize {
+        self.replies.used()
     }
 }
 
-/// What an answer holds until it is sent: its room, and a connection that is watched meanwhile.
-#[derive(Debug)]
-pub(crate) struct Held {
-    _room: Room,
-    _active: Active,
-}
-
-/// What a request holds while it is handled.
+/// The resources of a request in flight.
 pub(crate) struct Permit {
-    _request: Room,
+    _request: MemoryPermit,
     owner: Owner,
     /// None for a poll, which holds little and ends by itself if its client is gone.
-    _active: Option<Active>,
+    _active: Option<ActivityGuard>,
     activity: Activity,
-    room: Room,
-    answers: Budget,
-    /// Whether it may have changed anything.
-    changes: bool,
-    pub(super) lane: Lane,
+    memory: MemoryPermit,
+    replies: Budget,
+    /// Whether the request may have side effects.
+    has_side_effects: bool,
+    pub(super) class: PriorityClass,
 }
 
 impl Permit {
-    /// What an answer of so many bytes holds until it is sent: some of what its request had, where that is enough. So
-    /// there always is room to say that something was written.
+    /// Reserves memory for a reply, from the request's reservation if that is large enough. A write can therefore
+    /// always be acknowledged.
     ///
     /// # Errors
-    /// As [`Permit::refusal`].
-    pub(crate) fn hold(&self, bytes: usize) -> Result<Held> {
-        let limit = self.answers.limit();
-        let room = match bytes <= self.room.bytes() {
-            true => self.room.split(bytes),
+    /// As [`Permit::quota_error`].
+    pub(crate) fn reserve_reply(&self, bytes: usize) -> Result<ReplyGuard> {
+        let limit = self.replies.limit();
+        let memory = match bytes <= self.memory.bytes() {
+            true => self.memory.split(bytes),
             false => self
-                .answers
+                .replies
                 .take_for(self.owner, bytes.min(limit))
-                .map_err(|_| self.refusal(bytes, limit))?,
+                .map_err(|_| self.quota_error(bytes, limit))?,
         };
-        Ok(Held { _room: room, _active: self.activity.begin(Usage::Call) })
+        Ok(ReplyGuard { _memory: memory, _active: self.activity.begin(Usage::Call) })
     }
 
-    /// What is said instead of an answer for which there is no room. `Overloaded`, unless the request may have changed
-    /// something: that is done by now, so `Timeout` leaves it open.
-    pub(crate) fn refusal(&self, bytes: usize, limit: usize) -> Error {
-        let kind = if self.changes { Kind::Timeout } else { Kind::Overloaded };
+    /// The error for a reply that exceeds the quota: `Overloaded`, or `Timeout` (outcome unknown) if the request may
+    /// have had side effects.
+    pub(crate) fn quota_error(&self, bytes: usize, limit: usize) -> Error {
+        let kind = if self.has_side_effects { Kind::Timeout } else { Kind::Overloaded };
         Error::new(kind, "the memory quota for unsent responses is exceeded")
             .with("bytes", bytes)
             .with("limit", limit)
     }
 }
 
-/// Handles the requests that arrive over one link; all that still run end with it.
-pub(crate) struct Serving {
+/// Handles the requests of one link. Dropping it aborts those still running.
+pub(crate) struct Dispatcher {
     link: Arc<Link>,
     handler: Option<Arc<dyn Handler>>,
     caller: Arc<Caller>,
     budgets: Budgets,
-    /// These three count requests.
+    /// Per-link limits on the number of requests, in the same classes as `budgets`.
     replicas: Budget,
     others: Budget,
     waiting: Budget,
     tasks: JoinSet<()>,
-    /// The tasks by their calls; of those that are done some may be left.
+    /// Tasks by call id. May include finished ones.
     running: BTreeMap<u64, AbortHandle>,
 }
 
-impl Serving {
-    /// Nothing being handled yet. Without a handler every request is answered `Unsupported`.
+impl Dispatcher {
+    /// Without a handler, every request fails with `Unsupported`.
     pub(crate) fn new(
         link: Arc<Link>,
         handler: Option<Arc<dyn Handler>>,
         caller: Arc<Caller>,
         budgets: Budgets,
-    ) -> Serving {
-        Serving {
+    ) -> Dispatcher {
+        Dispatcher {
             link,
             handler,
             caller,
             budgets,
-            replicas: Budget::new(REQUESTS),
-            others: Budget::new(REQUESTS),
-            waiting: Budget::new(REQUESTS),
+            replicas: Budget::new(MAX_REQUESTS),
+            others: Budget::new(MAX_REQUESTS),
+            waiting: Budget::new(MAX_REQUESTS),
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
         }
     }
 
-    /// Takes one request: it is handled and answered, or refused at once.
-    pub(crate) fn take(&mut self, call: u64, request: Request) {
+    /// Starts handling a request, or rejects it immediately.
+    pub(crate) fn dispatch(&mut self, call: u64, request: Request) {
         while self.tasks.try_join_next().is_some() {}
         if let Err(refusal) = self.start(call, request) {
             if let (Kind::Overloaded, Some(handler)) = (refusal.kind(), &self.handler) {
@@ -151,8 +143,8 @@ impl Serving {
         }
     }
 
-    /// Stops what a request still does: nobody waits for its answer.
-    pub(crate) fn give_up(&mut self, call: u64) {
+    /// Aborts a request that its caller has cancelled.
+    pub(crate) fn cancel(&mut self, call: u64) {
         if let Some(task) = self.running.remove(&call) {
             task.abort();
         }
@@ -160,7 +152,7 @@ impl Serving {
 
     fn start(&mut self, call: u64, request: Request) -> Result<()> {
         let bytes = request.encoded_len() + OVERHEAD;
-        let timeout = Duration::from_millis(request.timeout_ms.max(1).into()).min(LONGEST_WAIT);
+        let timeout = Duration::from_millis(request.timeout_ms.max(1).into()).min(MAX_TIMEOUT);
         let body = request.body.ok_or_else(|| {
             Error::new(
                 Kind::Unsupported,
@@ -174,14 +166,14 @@ impl Serving {
         let permit = self.permit(&body, bytes)?;
         let answer = match convert::node_id(request.relay_to) {
             None if is_polled_inline(&body) => {
-                let mut answer = answer(handler.as_ref(), &self.caller, body, timeout).boxed();
+                let mut answer = run_handler(handler.as_ref(), &self.caller, body, timeout).boxed();
                 if let Some(result) = (&mut answer).now_or_never() {
                     self.link.respond(call, result, &permit);
                     return Ok(());
                 }
                 Either::Right(answer)
             }
-            None => Either::Left(answer(handler.as_ref(), &self.caller, body, timeout)),
+            None => Either::Left(run_handler(handler.as_ref(), &self.caller, body, timeout)),
             Some(to) => Either::Right(handler.relay(&self.caller, to, body, timeout)?),
         };
         let link = Arc::clone(&self.link);
@@ -216,15 +208,15 @@ impl Serving {
                 Kind::Overloaded,
                 "too many requests in flight from one connection; retry later",
             )
-            .with("limit", REQUESTS)
+            .with("limit", MAX_REQUESTS)
         })?;
-        // One that is larger than all there is goes alone.
-        let room = budget.take_for(owner, bytes.min(budget.limit())).map_err(|_| {
+        // A request larger than the whole quota is admitted alone.
+        let memory = budget.take_for(owner, bytes.min(budget.limit())).map_err(|_| {
             Error::new(Kind::Overloaded, "too many bytes of requests in flight; retry later")
                 .with("bytes", bytes)
                 .with("limit", budget.limit())
         })?;
-        let answers = self.budgets.answers.clone();
+        let replies = self.budgets.replies.clone();
         let activity = self.link.activity().clone();
         let _active = (priority != Priority::Poll).then(|| activity.begin(Usage::Call));
         Ok(Permit {
@@ -232,14 +224,14 @@ impl Serving {
             owner,
             _active,
             activity,
-            room,
-            answers,
-            changes: retry == Retry::Ambiguous,
-            lane: Lane::of(priority),
+            memory,
+            replies,
+            has_side_effects: retry == Retry::Ambiguous,
+            class: PriorityClass::of(priority),
         })
     }
 
-    /// Stops what still runs, and waits until it has stopped.
+    /// Aborts all running requests and waits for them.
     pub(crate) async fn stop(mut self) {
         self.tasks.shutdown().await;
     }

@@ -22,10 +22,10 @@ use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use self::activity::{Active, Activity, Usage};
-use self::inbound::{Permit, Serving};
-use self::pending::{Abandoned, Calls, OPEN_CALLS};
-use self::send_queue::{Lane, Parcels, Queue, Refusal};
+use self::activity::{Activity, ActivityGuard, Usage};
+use self::inbound::{Dispatcher, Permit};
+use self::pending::{Abandoned, Calls, MAX_OPEN_CALLS};
+use self::send_queue::{EnqueueError, PacketStream, PriorityClass, Queue};
 use super::convert;
 use super::handler::Caller;
 use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, request};
@@ -33,68 +33,66 @@ use super::operation::{Priority, describe};
 use crate::rpc::when_woken::when_woken;
 use crate::types::{Error, Kind, NodeId, Result, limits};
 
-/// About the most that is put into one packet; a larger frame goes alone.
+/// The target packet size. A larger frame is sent alone.
 pub(super) const PACKET_BYTES: usize = 256 * 1024;
 /// When the transport stops sending, the reader gets this long to report the cause.
-const CAUSE: Duration = Duration::from_millis(100);
-/// The longest that a call may wait, whatever it says.
-pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
+const CLOSE_REASON_TIMEOUT: Duration = Duration::from_millis(100);
+/// The upper bound on a call's timeout.
+pub(super) const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Why a link is no more. The kind is one that rules out that anything was applied, since it is the
-/// answer to what has not been sent.
+/// Why a link closed. Unsent calls fail with this, so the kind is never `maybe_applied`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Ending {
+pub(super) struct CloseReason {
     kind: Kind,
     message: String,
 }
 
-impl Ending {
-    /// An end with that kind and sentence.
-    pub(super) fn new(kind: Kind, message: impl Into<String>) -> Ending {
+impl CloseReason {
+    pub(super) fn new(kind: Kind, message: impl Into<String>) -> CloseReason {
         let kind = if kind.maybe_applied() { Kind::Unavailable } else { kind };
-        Ending { kind, message: message.into() }
+        CloseReason { kind, message: message.into() }
     }
 
-    /// The end of everything in this process.
-    pub(super) fn closed() -> Ending {
-        Ending::new(Kind::Closed, "the connection pool is closed")
+    /// The pool was closed.
+    pub(super) fn closed() -> CloseReason {
+        CloseReason::new(Kind::Closed, "the connection pool is closed")
     }
 
-    /// The answer to what has not been sent.
+    /// The error for unsent calls.
     pub(super) fn error(&self) -> Error {
         Error::new(self.kind, self.message.clone())
     }
 }
 
-impl From<&Error> for Ending {
-    fn from(error: &Error) -> Ending {
-        Ending::new(error.kind(), error.to_string())
+impl From<&Error> for CloseReason {
+    fn from(error: &Error) -> CloseReason {
+        CloseReason::new(error.kind(), error.to_string())
     }
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum State {
     Opening,
     Open(Arc<Caller>),
-    Ended(Ending),
+    Ended(CloseReason),
 }
 
-/// A link, from before it is connected (calls wait in its queue) to after its end (calls fail).
+/// A link. Calls queue until it opens, and fail after it closes.
 pub(super) struct Link {
     activity: Activity,
     queue: Queue,
     calls: Calls,
-    stage: watch::Sender<Stage>,
+    state: watch::Sender<State>,
 }
 
 impl Link {
-    /// A link that is not open yet, with a queue for up to `queue_bytes` and what is under way over its connection.
+    /// Creates a link that is not open yet.
     pub(super) fn new(queue_bytes: usize, activity: Activity) -> Arc<Link> {
         Arc::new(Link {
             activity,
             queue: Queue::new(queue_bytes),
             calls: Calls::default(),
-            stage: watch::Sender::new(Stage::Opening),
+            state: watch::Sender::new(State::Opening),
         })
     }
 
@@ -103,15 +101,14 @@ impl Link {
         self.activity.last_received()
     }
 
-    /// What is under way over its connection.
     pub(super) fn activity(&self) -> &Activity {
         &self.activity
     }
 
-    /// Puts a request into the queue.
+    /// Queues a request.
     ///
     /// # Errors
-    /// `TooLarge`, `Overloaded`, or why the link has ended.
+    /// `TooLarge`, `Overloaded`, or the link's close reason.
     pub(super) fn start(
         self: &Arc<Link>,
         body: request::Body,
@@ -127,12 +124,12 @@ impl Link {
         body: request::Body,
         timeout: Duration,
     ) -> Result<Pending> {
-        let timeout = timeout.min(LONGEST_WAIT);
+        let timeout = timeout.min(MAX_TIMEOUT);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
         let priority = describe(&body).priority;
-        let lane = Lane::of(priority);
-        // What replicas say to each other counts, whether or not anybody waits for the answer.
-        let tell = lane == Lane::Clients;
+        let class = PriorityClass::of(priority);
+        // Requests between replicas must run even if the caller stops waiting.
+        let cancel_on_drop = class == PriorityClass::Clients;
         let usage = if priority == Priority::Poll { Usage::Poll } else { Usage::Call };
         let request =
             Request { relay_to: relay_to.map_or(0, |node| node.0), timeout_ms, body: Some(body) };
@@ -143,30 +140,31 @@ impl Link {
                 .with("limit", limits::MESSAGE_BYTES));
         }
         let (call, answer) = self.calls.open().map_err(|refusal| match refusal {
-            Refusal::Full => Error::new(
+            EnqueueError::Full => Error::new(
                 Kind::Overloaded,
                 "too many calls in flight on one connection; retry later",
             )
-            .with("limit", OPEN_CALLS),
-            Refusal::Closed => self.why_ended(),
+            .with("limit", MAX_OPEN_CALLS),
+            EnqueueError::Closed => self.close_error(),
         })?;
         let deadline = Instant::now() + timeout;
         let _active = self.activity.begin(usage);
-        let pending = Pending { link: Arc::clone(self), call, answer, deadline, tell, _active };
+        let pending =
+            Pending { link: Arc::clone(self), call, answer, deadline, cancel_on_drop, _active };
         let frame = Frame { call, body: Some(frame::Body::Request(request)) };
-        match self.queue.push_sized(lane, bytes, frame, None) {
+        match self.queue.push_sized(class, bytes, frame, None) {
             Ok(()) => Ok(pending),
-            Err(Refusal::Full) => Err(Error::new(
+            Err(EnqueueError::Full) => Err(Error::new(
                 Kind::Overloaded,
                 "the connection's send queue is full; retry later",
             )
             .with("bytes", bytes)
             .with("limit", self.queue.limit())),
-            Err(Refusal::Closed) => Err(self.why_ended()),
+            Err(EnqueueError::Closed) => Err(self.close_error()),
         }
     }
 
-    /// Answers a request of the other side, with what it holds.
+    /// Queues the reply to a request, or its error.
     pub(super) fn respond(&self, call: u64, result: Result<reply::Body>, permit: &Permit) {
         let result = result.and_then(|reply| self.push_reply(call, reply, permit));
         if let Err(error) = result {
@@ -174,21 +172,21 @@ impl Link {
         }
     }
 
-    /// Says that a request of the other side has failed.
+    /// Queues an error reply.
     pub(super) fn refuse(&self, call: u64, error: &Error, permit: Option<&Permit>) {
         let body = Some(frame::Body::Failure(convert::failure(error)));
         let frame = Frame { call, body };
-        // One without room is small, and said all the same.
-        let held = permit.and_then(|permit| permit.hold(frame.encoded_len()).ok());
-        if let Err(Refusal::Full) = self.queue.push(Lane::Urgent, frame, held) {
-            // There is room for thousands of failures: the other side sends and does not read.
-            self.end(Ending::new(Kind::Unavailable, "the peer is not reading its responses"));
+        // An error is small, so it is sent even if the quota is exhausted.
+        let guard = permit.and_then(|permit| permit.reserve_reply(frame.encoded_len()).ok());
+        if let Err(EnqueueError::Full) = self.queue.push(PriorityClass::Urgent, frame, guard) {
+            // The queue holds thousands of errors, so the peer is sending without reading.
+            self.end(CloseReason::new(Kind::Unavailable, "the peer is not reading its responses"));
         }
     }
 
-    /// Queues a reply, or says what to answer instead.
+    /// Queues a reply, or returns the error to send instead.
     fn push_reply(&self, call: u64, body: reply::Body, permit: &Permit) -> Result<()> {
-        let lane = permit.lane.for_reply(&body);
+        let class = permit.class.for_reply(&body);
         let reply = Reply { body: Some(body) };
         let bytes = reply.encoded_len();
         if bytes > limits::MESSAGE_BYTES {
@@ -196,58 +194,58 @@ impl Link {
                 .with("bytes", bytes)
                 .with("limit", limits::MESSAGE_BYTES));
         }
-        let held = permit.hold(bytes)?;
+        let guard = permit.reserve_reply(bytes)?;
         let frame = Frame { call, body: Some(frame::Body::Reply(reply)) };
-        match self.queue.push_sized(lane, bytes, frame, Some(held)) {
-            Ok(()) | Err(Refusal::Closed) => Ok(()),
-            Err(Refusal::Full) => Err(permit.refusal(bytes, self.queue.limit())),
+        match self.queue.push_sized(class, bytes, frame, Some(guard)) {
+            Ok(()) | Err(EnqueueError::Closed) => Ok(()),
+            Err(EnqueueError::Full) => Err(permit.quota_error(bytes, self.queue.limit())),
         }
     }
 
-    /// Notes who is on the other side: from now on the link is open, unless it has ended.
+    /// Records the peer and marks the link as open, unless it has closed.
     pub(super) fn open(&self, caller: &Arc<Caller>) {
-        self.stage.send_if_modified(|stage| {
-            let opening = matches!(stage, Stage::Opening);
+        self.state.send_if_modified(|state| {
+            let opening = matches!(state, State::Opening);
             if opening {
-                *stage = Stage::Open(Arc::clone(caller));
+                *state = State::Open(Arc::clone(caller));
             }
             opening
         });
     }
 
-    /// Ends the link and every call on it; the first reason counts.
-    pub(super) fn end(&self, ending: Ending) {
-        self.stage.send_if_modified(|stage| {
-            let first = !matches!(stage, Stage::Ended(_));
+    /// Closes the link and fails all its calls. The first reason is kept.
+    pub(super) fn end(&self, reason: CloseReason) {
+        self.state.send_if_modified(|state| {
+            let first = !matches!(state, State::Ended(_));
             if first {
-                *stage = Stage::Ended(ending);
+                *state = State::Ended(reason);
             }
             first
         });
         self.queue.close();
-        self.calls.end(|| self.why_ended());
+        self.calls.end(|| self.close_error());
     }
 
-    /// Who is on the other side, while the link is open.
+    /// The peer, while the link is open.
     pub(super) fn caller(&self) -> Option<Arc<Caller>> {
-        match &*self.stage.borrow() {
-            Stage::Open(caller) => Some(Arc::clone(caller)),
-            Stage::Opening | Stage::Ended(_) => None,
+        match &*self.state.borrow() {
+            State::Open(caller) => Some(Arc::clone(caller)),
+            State::Opening | State::Ended(_) => None,
         }
     }
 
     /// Waits until the link is open.
     ///
     /// # Errors
-    /// Why the link has ended instead; `Unavailable` when the time is up.
+    /// The link's close reason; `Unavailable` on timeout.
     pub(super) async fn opened(&self, timeout: Duration) -> Result<Arc<Caller>> {
-        let mut stage = self.stage.subscribe();
-        let settled = stage.wait_for(|stage| !matches!(stage, Stage::Opening));
-        match tokio::time::timeout(timeout.min(LONGEST_WAIT), settled).await {
-            Ok(Ok(stage)) => match &*stage {
-                Stage::Open(caller) => Ok(Arc::clone(caller)),
-                Stage::Ended(ending) => Err(ending.error()),
-                Stage::Opening => {
+        let mut state = self.state.subscribe();
+        let settled = state.wait_for(|state| !matches!(state, State::Opening));
+        match tokio::time::timeout(timeout.min(MAX_TIMEOUT), settled).await {
+            Ok(Ok(state)) => match &*state {
+                State::Open(caller) => Ok(Arc::clone(caller)),
+                State::Ended(reason) => Err(reason.error()),
+                State::Opening => {
                     Err(Error::internal("the link is still opening after the wait ended"))
                 }
             },
@@ -258,62 +256,62 @@ impl Link {
     }
 
     /// Waits until the link has ended.
-    pub(super) async fn ended(&self) -> Ending {
-        let mut stage = self.stage.subscribe();
+    pub(super) async fn ended(&self) -> CloseReason {
+        let mut state = self.state.subscribe();
         // The sender is part of the link, so the wait itself cannot fail.
-        if stage.wait_for(|stage| matches!(stage, Stage::Ended(_))).await.is_err() {
-            return Ending::closed();
+        if state.wait_for(|state| matches!(state, State::Ended(_))).await.is_err() {
+            return CloseReason::closed();
         }
-        Ending::from(&self.why_ended())
+        CloseReason::from(&self.close_error())
     }
 
-    fn why_ended(&self) -> Error {
-        match &*self.stage.borrow() {
-            Stage::Ended(ending) => ending.error(),
+    fn close_error(&self) -> Error {
+        match &*self.state.borrow() {
+            State::Ended(reason) => reason.error(),
             _ => Error::new(Kind::Unavailable, "the connection is closed"),
         }
     }
 }
 
-/// Ends its link when dropped: a link never outlives the task that carries it.
-pub(super) struct Lifeline(pub(super) Arc<Link>);
+/// Ensures that a link never outlives the task that runs it.
+pub(super) struct CloseOnDrop(pub(super) Arc<Link>);
 
-impl Drop for Lifeline {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        self.0.end(Ending::closed());
+        self.0.end(CloseReason::closed());
     }
 }
 
-/// A call on its way. Dropping it forgets the call, and takes back the request if it has not left; if it has, the
-/// other side is told.
+/// A call in flight. Dropping it discards an unsent request, and cancels a sent one on the peer.
 pub(super) struct Pending {
     link: Arc<Link>,
     call: u64,
     answer: oneshot::Receiver<Result<reply::Body>>,
     deadline: Instant,
-    /// Whether the other side is told if nobody waits any more.
-    tell: bool,
-    /// Somebody waits: a silent connection must be noticed.
-    _active: Active,
+    /// Whether dropping the call sends `Cancel` to the peer.
+    cancel_on_drop: bool,
+    /// Keeps keepalive pings frequent while the caller waits.
+    _active: ActivityGuard,
 }
 
 impl Pending {
     /// Waits for the reply.
     ///
     /// # Errors
-    /// What the other side answered; `Unavailable` if the request never left; `Timeout` if it did and
-    /// no answer came.
+    /// The peer's error; `Unavailable` if the request was never sent; `Timeout` if it was sent but got no reply.
     pub(super) async fn finish(mut self) -> Result<reply::Body> {
         if let Ok(answer) = tokio::time::timeout_at(self.deadline, &mut self.answer).await {
-            return answer.unwrap_or_else(|_| Err(no_answer()));
+            return answer.unwrap_or_else(|_| Err(response_timeout()));
         }
         match self.link.calls.abandon(self.call) {
             Abandoned::Unsent => {
                 Err(Error::new(Kind::Unavailable, "timed out before the request was sent"))
             }
-            Abandoned::Sent => Err(no_answer()),
-            // The answer came in the very moment that the time was up.
-            Abandoned::Answered => self.answer.try_recv().unwrap_or_else(|_| Err(no_answer())),
+            Abandoned::Sent => Err(response_timeout()),
+            // The reply raced with the timeout.
+            Abandoned::Answered => {
+                self.answer.try_recv().unwrap_or_else(|_| Err(response_timeout()))
+            }
         }
     }
 }
@@ -321,73 +319,75 @@ impl Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         let abandoned = self.link.calls.abandon(self.call);
-        if self.tell && matches!(abandoned, Abandoned::Sent) {
+        if self.cancel_on_drop && matches!(abandoned, Abandoned::Sent) {
             let body = Some(frame::Body::Cancel(Cancel {}));
-            // Where there is no room for it, the call ends at its deadline.
-            self.link.queue.push(Lane::Urgent, Frame { call: self.call, body }, None).unwrap_or(());
+            // If the queue is full, the request ends at its deadline.
+            self.link
+                .queue
+                .push(PriorityClass::Urgent, Frame { call: self.call, body }, None)
+                .unwrap_or(());
         }
     }
 }
 
-fn no_answer() -> Error {
+fn response_timeout() -> Error {
     Error::new(Kind::Timeout, "timed out waiting for the response")
 }
 
-/// Carries a link over a pair of a stream and a sink until either ends, or the link is ended; then
-/// ends the link, and stops what its requests still do.
+/// Runs a link until it, the stream or the sink closes. Then closes the link and aborts its incoming requests.
 pub(super) async fn run<I, O>(
     link: &Arc<Link>,
-    mut serving: Serving,
+    mut dispatcher: Dispatcher,
     incoming: I,
     outgoing: O,
-) -> Ending
+) -> CloseReason
 where
     I: Stream<Item = Result<Packet>> + Unpin,
-    O: Sink<Parcels> + Unpin,
+    O: Sink<PacketStream> + Unpin,
 {
-    let ending = tokio::select! {
-        ending = when_woken(read(link, &mut serving, incoming)) => ending,
-        ending = when_woken(write(link, outgoing)) => ending,
-        ending = when_woken(link.ended()) => ending,
+    let reason = tokio::select! {
+        reason = when_woken(read(link, &mut dispatcher, incoming)) => reason,
+        reason = when_woken(write(link, outgoing)) => reason,
+        reason = when_woken(link.ended()) => reason,
     };
-    link.end(ending.clone());
-    serving.stop().await;
-    ending
+    link.end(reason.clone());
+    dispatcher.stop().await;
+    reason
 }
 
-async fn read<I>(link: &Link, serving: &mut Serving, mut incoming: I) -> Ending
+async fn read<I>(link: &Link, dispatcher: &mut Dispatcher, mut incoming: I) -> CloseReason
 where
     I: Stream<Item = Result<Packet>> + Unpin,
 {
     loop {
         let packet = match incoming.next().await {
             Some(Ok(packet)) => packet,
-            Some(Err(error)) => return Ending::new(Kind::Unavailable, error.to_string()),
-            None => return Ending::new(Kind::Unavailable, "the peer closed the connection"),
+            Some(Err(error)) => return CloseReason::new(Kind::Unavailable, error.to_string()),
+            None => return CloseReason::new(Kind::Unavailable, "the peer closed the connection"),
         };
-        link.activity.note_received();
+        link.activity.record_received();
         if packet.frames.is_empty() {
             // A large packet is arriving, and its sender's pings wait behind it. Every version ignores an empty frame.
-            link.queue.push(Lane::Urgent, Frame::default(), None).unwrap_or(());
+            link.queue.push(PriorityClass::Urgent, Frame::default(), None).unwrap_or(());
         }
         for Frame { call, body } in packet.frames {
             match body {
                 Some(frame::Body::Request(request)) => {
-                    serving.take(call, request);
+                    dispatcher.dispatch(call, request);
                     // Requests that are answered inline must not keep their replies from being sent.
                     tokio::task::coop::consume_budget().await;
                 }
-                Some(frame::Body::Cancel(Cancel {})) => serving.give_up(call),
+                Some(frame::Body::Cancel(Cancel {})) => dispatcher.cancel(call),
                 Some(frame::Body::Reply(Reply { body })) => {
-                    link.calls.answer(call, body.ok_or_else(unknown_reply));
+                    link.calls.complete(call, body.ok_or_else(unknown_reply));
                 }
                 Some(frame::Body::Failure(failure)) => {
-                    link.calls.answer(call, Err(convert::error(failure)));
+                    link.calls.complete(call, Err(convert::error(failure)));
                 }
                 Some(frame::Body::Hello(_)) => {
-                    return Ending::new(Kind::Unavailable, "the peer sent a second handshake");
+                    return CloseReason::new(Kind::Unavailable, "the peer sent a second handshake");
                 }
-                // Of a kind that only newer versions know: not for us.
+                // A frame type from a newer version.
                 None => {}
             }
         }
@@ -398,24 +398,24 @@ fn unknown_reply() -> Error {
     Error::internal("this version does not support the reply type")
 }
 
-async fn write<O>(link: &Arc<Link>, mut outgoing: O) -> Ending
+async fn write<O>(link: &Arc<Link>, mut outgoing: O) -> CloseReason
 where
-    O: Sink<Parcels> + Unpin,
+    O: Sink<PacketStream> + Unpin,
 {
     let (in_use, dropped) = oneshot::channel::<()>();
-    let parcels = futures::stream::unfold((link.clone(), in_use), |(link, in_use)| async move {
+    let packets = futures::stream::unfold((link.clone(), in_use), |(link, in_use)| async move {
         let wanted = |frame: &Frame| match frame.body {
-            Some(frame::Body::Request(_)) => link.calls.leaving(frame.call),
+            Some(frame::Body::Request(_)) => link.calls.mark_sent(frame.call),
             _ => true,
         };
-        let parcel = link.queue.take(PACKET_BYTES, wanted).await?;
-        Some((parcel, (link, in_use)))
+        let outbound = link.queue.take(PACKET_BYTES, wanted).await?;
+        Some((outbound, (link, in_use)))
     });
-    if outgoing.send(parcels.boxed()).await.is_ok() {
+    if outgoing.send(packets.boxed()).await.is_ok() {
         dropped.await.unwrap_or(());
     }
-    tokio::time::sleep(CAUSE).await;
-    Ending::new(Kind::Unavailable, "the peer closed the connection")
+    tokio::time::sleep(CLOSE_REASON_TIMEOUT).await;
+    CloseReason::new(Kind::Unavailable, "the peer closed the connection")
 }
 
 #[cfg(test)]

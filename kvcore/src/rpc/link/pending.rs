@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::send_queue::Refusal;
+use super::send_queue::EnqueueError;
 use crate::rpc::message::reply;
 use crate::types::{Error, Kind, Result};
 
-/// Calls one link may have open at once. The answering side holds fewer (see `serving`).
-pub(crate) const OPEN_CALLS: usize = 16 * 1024;
+/// Calls in flight per link. The receiver's limit is lower (see `inbound`).
+pub(crate) const MAX_OPEN_CALLS: usize = 16 * 1024;
 
-struct Waiting {
+struct PendingCall {
     answer: oneshot::Sender<Result<reply::Body>>,
     /// Whether the request may have left this process.
     sent: bool,
@@ -22,11 +22,11 @@ struct Waiting {
 #[derive(Default)]
 struct State {
     last: u64,
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, PendingCall>,
     ended: bool,
 }
 
-/// What is known of a call that its caller gave up.
+/// The state of a call when its caller abandoned it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Abandoned {
     /// It never left this process, and it will not.
@@ -43,23 +43,25 @@ pub(crate) struct Calls(Mutex<State>);
 
 impl Calls {
     /// Opens a call. Its number is larger than that of any call before.
-    pub(crate) fn open(&self) -> Result<(u64, oneshot::Receiver<Result<reply::Body>>), Refusal> {
+    pub(crate) fn open(
+        &self,
+    ) -> Result<(u64, oneshot::Receiver<Result<reply::Body>>), EnqueueError> {
         let mut state = self.0.lock();
         if state.ended {
-            return Err(Refusal::Closed);
+            return Err(EnqueueError::Closed);
         }
-        if state.waiting.len() >= OPEN_CALLS {
-            return Err(Refusal::Full);
+        if state.waiting.len() >= MAX_OPEN_CALLS {
+            return Err(EnqueueError::Full);
         }
         let (answer, receiver) = oneshot::channel();
         state.last += 1;
         let call = state.last;
-        state.waiting.insert(call, Waiting { answer, sent: false });
+        state.waiting.insert(call, PendingCall { answer, sent: false });
         Ok((call, receiver))
     }
 
-    /// Notes that the request is about to leave. False if nobody waits for its answer any more.
-    pub(crate) fn leaving(&self, call: u64) -> bool {
+    /// Marks the request as sent. Returns false if the call was abandoned.
+    pub(crate) fn mark_sent(&self, call: u64) -> bool {
         match self.0.lock().waiting.get_mut(&call) {
             Some(waiting) => {
                 waiting.sent = true;
@@ -69,26 +71,25 @@ impl Calls {
         }
     }
 
-    /// Hands the answer to the caller, if there still is one.
-    pub(crate) fn answer(&self, call: u64, answer: Result<reply::Body>) {
+    /// Delivers the reply, if the caller is still waiting.
+    pub(crate) fn complete(&self, call: u64, answer: Result<reply::Body>) {
         let waiting = self.0.lock().waiting.remove(&call);
         if let Some(waiting) = waiting {
-            // The caller may have gone in the same moment; then nobody is there to be told.
+            // The caller may have been dropped concurrently.
             drop(waiting.answer.send(answer));
         }
     }
 
-    /// Forgets a call.
     pub(crate) fn abandon(&self, call: u64) -> Abandoned {
         match self.0.lock().waiting.remove(&call) {
-            Some(Waiting { sent: true, .. }) => Abandoned::Sent,
-            Some(Waiting { sent: false, .. }) => Abandoned::Unsent,
+            Some(PendingCall { sent: true, .. }) => Abandoned::Sent,
+            Some(PendingCall { sent: false, .. }) => Abandoned::Unsent,
             None => Abandoned::Answered,
         }
     }
 
-    /// Ends every call and refuses new ones: `unsent` makes the error of those that have not left,
-    /// all others end with `Timeout`, since nobody can tell what became of them.
+    /// Fails all calls and rejects new ones. Unsent calls get the error from `unsent`; the others get `Timeout`,
+    /// because their outcome is unknown.
     pub(crate) fn end(&self, unsent: impl Fn() -> Error) {
         let waiting = {
             let mut state = self.0.lock();
@@ -113,36 +114,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_known_of_a_call_follows_its_way() {
+    fn abandon_reports_the_state_of_a_call() {
         let calls = Calls::default();
         let (unsent, _answer) = calls.open().unwrap();
         let (sent, _answer) = calls.open().unwrap();
         assert!(sent > unsent);
-        assert!(calls.leaving(sent));
+        assert!(calls.mark_sent(sent));
         assert_eq!(calls.abandon(unsent), Abandoned::Unsent);
         assert_eq!(calls.abandon(sent), Abandoned::Sent);
         assert_eq!(calls.abandon(sent), Abandoned::Answered);
-        // What nobody waits for must not be sent.
-        assert!(!calls.leaving(unsent));
+        // An abandoned call must not be sent.
+        assert!(!calls.mark_sent(unsent));
     }
 
     #[test]
-    fn the_end_tells_sent_from_unsent() {
+    fn closing_fails_sent_and_unsent_calls_differently() {
         let calls = Calls::default();
         let (_, mut unsent) = calls.open().unwrap();
         let (call, mut sent) = calls.open().unwrap();
-        assert!(calls.leaving(call));
+        assert!(calls.mark_sent(call));
         calls.end(|| Error::new(Kind::Unavailable, "gone"));
         assert_eq!(unsent.try_recv().unwrap().unwrap_err().kind(), Kind::Unavailable);
         assert_eq!(sent.try_recv().unwrap().unwrap_err().kind(), Kind::Timeout);
-        assert_eq!(calls.open().unwrap_err(), Refusal::Closed);
+        assert_eq!(calls.open().unwrap_err(), EnqueueError::Closed);
     }
 
     #[test]
     fn open_calls_are_bounded() {
         let calls = Calls::default();
-        let open: Vec<_> = (0..OPEN_CALLS).map(|_| calls.open().unwrap()).collect();
-        assert_eq!(calls.open().unwrap_err(), Refusal::Full);
+        let open: Vec<_> = (0..MAX_OPEN_CALLS).map(|_| calls.open().unwrap()).collect();
+        assert_eq!(calls.open().unwrap_err(), EnqueueError::Full);
         calls.abandon(open[0].0);
         calls.open().unwrap();
     }

@@ -6,96 +6,101 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Notify;
 
-use super::inbound::Held;
+use super::activity::ActivityGuard;
 use crate::rpc::message::{Frame, Packet, reply};
 use crate::rpc::operation::Priority;
+use crate::types::MemoryPermit;
 
-/// The most urgent frames that may wait, in bytes: room for the failure of every call that may be open.
-const URGENT: usize = 8 * 1024 * 1024;
-/// About what a waiting frame takes in memory besides its encoded bytes.
+/// The byte limit of the urgent class: enough for an error reply to every call in flight.
+const MAX_URGENT_BYTES: usize = 8 * 1024 * 1024;
+/// Approximate bytes per queued frame, excluding its encoded size.
 const OVERHEAD: usize = 128;
-/// Nodes go before clients. Where there is no end of them, a client's frame goes when so many times its bytes have gone
-/// ahead of it: also then somebody is served.
-const AHEAD: usize = 4;
-/// After this many packets of one frame, the writer yields to other senders only once in as many packets.
-const LONE: u32 = 16;
+/// Node frames precede client frames. To prevent starvation, a client frame is sent once this multiple of its size
+/// has overtaken it.
+const NODE_WEIGHT: usize = 4;
+/// After this many consecutive single-frame packets, the writer yields only once per this many packets.
+const YIELD_INTERVAL: u32 = 16;
 
-/// How urgent a frame is. Frames of one lane stay in order; a lane goes before the ones after it.
+/// The priority of a frame, highest first. Frames of one class stay in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Lane {
-    /// Elections, signs of life and failures: small, and of no use when late.
+pub(crate) enum PriorityClass {
+    /// Elections, pings and errors: small and time-critical.
     Urgent,
-    /// Appends (all of them, so that an empty one never overtakes a filled one) and what else nodes need from each
-    /// other. Snapshots as well, which have a link of their own.
+    /// All appends, so that a heartbeat never overtakes entries, and other traffic between nodes. Includes snapshots,
+    /// which use a separate link.
     Nodes,
-    /// What clients ask, and their answers: large, as many as they like, and nothing that a commit waits for.
+    /// Client requests and replies. They can be large and numerous, and no commit waits for them.
     Clients,
 }
 
-impl Lane {
-    /// The lane of a request.
-    pub(crate) fn of(priority: Priority) -> Lane {
+impl PriorityClass {
+    pub(crate) fn of(priority: Priority) -> PriorityClass {
         match priority {
-            Priority::Leadership | Priority::Ping => Lane::Urgent,
-            Priority::Replication | Priority::Snapshot | Priority::Control => Lane::Nodes,
-            Priority::Client | Priority::Waiting | Priority::Poll => Lane::Clients,
+            Priority::Leadership | Priority::Ping => PriorityClass::Urgent,
+            Priority::Replication | Priority::Snapshot | Priority::Control => PriorityClass::Nodes,
+            Priority::Client | Priority::Waiting | Priority::Poll => PriorityClass::Clients,
         }
     }
 
-    /// A reply takes the lane of its request, except that a block of a backup must not delay appends.
-    pub(crate) fn for_reply(self, reply: &reply::Body) -> Lane {
+    /// A reply takes the class of its request, except that a block of a backup must not delay appends.
+    pub(crate) fn for_reply(self, reply: &reply::Body) -> PriorityClass {
         let block = matches!(reply, reply::Body::BackupReply(it) if !it.block.is_empty());
-        if block { Lane::Clients } else { self }
+        if block { PriorityClass::Clients } else { self }
     }
 }
 
-/// Why a link takes no more.
+/// Why a link rejects a frame or call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Refusal {
-    /// It holds too much already.
+pub(crate) enum EnqueueError {
     Full,
-    /// It has ended.
     Closed,
 }
 
-/// What is sent at once, and what it holds until it has left this process.
-#[derive(Default, Debug)]
-pub(crate) struct Parcel {
-    pub(crate) packet: Packet,
-    pub(crate) held: Vec<Held>,
+/// Keeps a reply's memory reserved and its connection active until the reply is sent.
+#[derive(Debug)]
+pub(crate) struct ReplyGuard {
+    pub(super) _memory: MemoryPermit,
+    pub(super) _active: ActivityGuard,
 }
 
-/// Packets to send. The transport pulls each when it can take it, so no task stands between it and the queue.
-pub(crate) type Parcels = futures::stream::BoxStream<'static, Parcel>;
+/// A packet and the resources that it holds until it is sent.
+#[derive(Default, Debug)]
+pub(crate) struct OutgoingPacket {
+    pub(crate) packet: Packet,
+    pub(crate) guards: Vec<ReplyGuard>,
+}
 
-impl From<Packet> for Parcel {
-    fn from(packet: Packet) -> Parcel {
-        Parcel { packet, held: Vec::new() }
+/// Packets to send. The transport polls the queue directly, without an intermediate task.
+pub(crate) type PacketStream = futures::stream::BoxStream<'static, OutgoingPacket>;
+
+impl From<Packet> for OutgoingPacket {
+    fn from(packet: Packet) -> OutgoingPacket {
+        OutgoingPacket { packet, guards: Vec::new() }
     }
 }
 
-struct Waiting {
+struct QueuedFrame {
     frame: Frame,
     bytes: usize,
-    held: Option<Held>,
+    guard: Option<ReplyGuard>,
 }
 
-/// The frames of one lane, and their bytes.
+/// The frames of one priority class, and their total size.
 #[derive(Default)]
-struct Row {
-    frames: VecDeque<Waiting>,
+struct ClassQueue {
+    frames: VecDeque<QueuedFrame>,
     bytes: usize,
 }
 
 #[derive(Default)]
 struct State {
-    urgent: Row,
-    nodes: Row,
-    clients: Row,
-    /// Bytes of nodes that went ahead of the client's frame that is next.
+    urgent: ClassQueue,
+    nodes: ClassQueue,
+    clients: ClassQueue,
+    /// Bytes of node frames that have overtaken the next client frame.
     ahead: usize,
-    /// How many packets in a row had one frame.
-    lone: u32,
+    /// The number of consecutive single-frame packets.
+    unbatched: u32,
     closed: bool,
 }
 
@@ -107,83 +112,84 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// An empty queue for up to `limit` bytes of nodes, and as many of clients.
+    /// `limit` applies separately to node frames and client frames.
     pub(crate) fn new(limit: usize) -> Queue {
         Queue { state: Mutex::new(State::default()), changed: Notify::new(), limit }
     }
 
-    /// The most bytes that may wait in one lane.
+    /// The byte limit per class.
     pub(crate) fn limit(&self) -> usize {
         self.limit
     }
 
-    /// Puts a frame at the end of its lane, with what it holds until it is sent. An empty lane takes any
-    /// frame.
-    pub(crate) fn push(&self, lane: Lane, frame: Frame, held: Option<Held>) -> Result<(), Refusal> {
-        self.push_sized(lane, frame.encoded_len(), frame, held)
+    /// Queues a frame, and keeps `guard` until it is sent. An empty class accepts a frame of any size.
+    pub(crate) fn push(
+        &self,
+        class: PriorityClass,
+        frame: Frame,
+        guard: Option<ReplyGuard>,
+    ) -> Result<(), EnqueueError> {
+        self.push_sized(class, frame.encoded_len(), frame, guard)
     }
 
-    /// The same if the frame's size is known, apart from its header.
+    /// As [`push`](Queue::push), if the frame's size without its header is already known.
     pub(crate) fn push_sized(
         &self,
-        lane: Lane,
+        class: PriorityClass,
         bytes: usize,
         frame: Frame,
-        held: Option<Held>,
-    ) -> Result<(), Refusal> {
+        guard: Option<ReplyGuard>,
+    ) -> Result<(), EnqueueError> {
         let bytes = bytes + OVERHEAD;
-        let limit = match lane {
-            Lane::Urgent => URGENT,
-            Lane::Nodes | Lane::Clients => self.limit,
+        let limit = match class {
+            PriorityClass::Urgent => MAX_URGENT_BYTES,
+            PriorityClass::Nodes | PriorityClass::Clients => self.limit,
         };
         let mut state = self.state.lock();
         if state.closed {
-            return Err(Refusal::Closed);
+            return Err(EnqueueError::Closed);
         }
-        let row = state.row(lane);
-        if row.bytes > 0 && row.bytes + bytes > limit {
-            return Err(Refusal::Full);
+        let class_queue = state.class_queue(class);
+        if class_queue.bytes > 0 && class_queue.bytes + bytes > limit {
+            return Err(EnqueueError::Full);
         }
-        row.bytes += bytes;
-        row.frames.push_back(Waiting { frame, bytes, held });
+        class_queue.bytes += bytes;
+        class_queue.frames.push_back(QueuedFrame { frame, bytes, guard });
         drop(state);
         self.changed.notify_one();
         Ok(())
     }
 
-    /// Takes what is there, up to `most` bytes or one frame, as soon as there is something. Frames
-    /// that are no longer `wanted` are dropped. Nothing once the queue is closed.
+    /// Waits for frames and takes up to `max_bytes`, but at least one frame. Drops frames that are no longer `wanted`.
+    /// Returns `None` once the queue is closed.
     pub(crate) async fn take(
         &self,
-        most: usize,
+        max_bytes: usize,
         mut wanted: impl FnMut(&Frame) -> bool,
-    ) -> Option<Parcel> {
+    ) -> Option<OutgoingPacket> {
         loop {
-            let lone = {
+            let unbatched = {
                 let mut state = self.state.lock();
                 if state.closed {
                     return None;
                 }
-                let parcel = state.take(most, &mut wanted);
-                if !parcel.packet.frames.is_empty() {
-                    state.lone = if parcel.packet.frames.len() == 1 {
-                        state.lone.wrapping_add(1)
-                    } else {
-                        0
-                    };
-                    return Some(parcel);
+                let outbound = state.take(max_bytes, &mut wanted);
+                if !outbound.packet.frames.is_empty() {
+                    let single = outbound.packet.frames.len() == 1;
+                    state.unbatched = if single { state.unbatched.wrapping_add(1) } else { 0 };
+                    return Some(outbound);
                 }
-                state.lone
+                state.unbatched
             };
             self.changed.notified().await;
             // A woken task runs before the others that are about to push, and a packet costs about the same for many frames.
-            if lone < LONE || lone.is_multiple_of(LONE) {
+            if unbatched < YIELD_INTERVAL || unbatched.is_multiple_of(YIELD_INTERVAL) {
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Drops all that waits and refuses what comes.
+    /// Drops all queued frames and rejects new ones.
     pub(crate) fn close(&self) {
         let dropped = {
             let mut state = self.state.lock();
@@ -195,55 +201,60 @@ impl Queue {
 }
 
 impl State {
-    fn row(&mut self, lane: Lane) -> &mut Row {
-        match lane {
-            Lane::Urgent => &mut self.urgent,
-            Lane::Nodes => &mut self.nodes,
-            Lane::Clients => &mut self.clients,
+    fn class_queue(&mut self, class: PriorityClass) -> &mut ClassQueue {
+        match class {
+            PriorityClass::Urgent => &mut self.urgent,
+            PriorityClass::Nodes => &mut self.nodes,
+            PriorityClass::Clients => &mut self.clients,
         }
     }
 
-    /// Whose turn it is.
-    fn next(&self) -> Lane {
+    /// The class to send from next.
+    fn next(&self) -> PriorityClass {
         if !self.urgent.frames.is_empty() {
-            return Lane::Urgent;
+            return PriorityClass::Urgent;
         }
         match self.clients.frames.front() {
-            Some(_) if self.nodes.frames.is_empty() => Lane::Clients,
-            Some(front) if self.ahead >= front.bytes.saturating_mul(AHEAD) => Lane::Clients,
-            _ => Lane::Nodes,
+            Some(_) if self.nodes.frames.is_empty() => PriorityClass::Clients,
+            Some(head) if self.ahead >= head.bytes.saturating_mul(NODE_WEIGHT) => {
+                PriorityClass::Clients
+            }
+            _ => PriorityClass::Nodes,
         }
     }
 
-    /// Notes what a lane has sent.
-    fn sent(&mut self, lane: Lane, bytes: usize) {
-        match lane {
-            Lane::Nodes if !self.clients.frames.is_empty() => self.ahead += bytes,
-            Lane::Clients => self.ahead = 0,
-            Lane::Urgent | Lane::Nodes => {}
+    fn record_sent(&mut self, class: PriorityClass, bytes: usize) {
+        match class {
+            PriorityClass::Nodes if !self.clients.frames.is_empty() => self.ahead += bytes,
+            PriorityClass::Clients => self.ahead = 0,
+            PriorityClass::Urgent | PriorityClass::Nodes => {}
         }
     }
 
-    fn take(&mut self, most: usize, wanted: &mut impl FnMut(&Frame) -> bool) -> Parcel {
-        let Parcel { mut packet, mut held } = Parcel::default();
+    fn take(
+        &mut self,
+        max_bytes: usize,
+        wanted: &mut impl FnMut(&Frame) -> bool,
+    ) -> OutgoingPacket {
+        let OutgoingPacket { mut packet, mut guards } = OutgoingPacket::default();
         let mut size = 0;
         loop {
-            let lane = self.next();
-            let row = self.row(lane);
-            let Some(front) = row.frames.front() else { break };
-            if !packet.frames.is_empty() && size + front.bytes > most {
+            let class = self.next();
+            let class_queue = self.class_queue(class);
+            let Some(head) = class_queue.frames.front() else { break };
+            if !packet.frames.is_empty() && size + head.bytes > max_bytes {
                 break;
             }
-            let Some(waiting) = row.frames.pop_front() else { break };
-            row.bytes -= waiting.bytes;
-            if wanted(&waiting.frame) {
-                self.sent(lane, waiting.bytes);
-                size += waiting.bytes;
-                packet.frames.push(waiting.frame);
-                held.extend(waiting.held);
+            let Some(queued) = class_queue.frames.pop_front() else { break };
+            class_queue.bytes -= queued.bytes;
+            if wanted(&queued.frame) {
+                self.record_sent(class, queued.bytes);
+                size += queued.bytes;
+                packet.frames.push(queued.frame);
+                guards.extend(queued.guard);
             }
         }
-        Parcel { packet, held }
+        OutgoingPacket { packet, guards }
     }
 }
 
@@ -253,6 +264,7 @@ mod tests {
 
     use bytes::Bytes;
 
+    use super::PriorityClass::{Clients, Nodes, Urgent};
     use super::*;
     use crate::rpc::message::{Frame, Ping, Request, SnapshotChunk, frame, request};
 
@@ -261,34 +273,39 @@ mod tests {
         Frame { call, body: Some(frame::Body::Request(request)) }
     }
 
-    fn part(call: u64, bytes: usize) -> Frame {
+    fn push_chunk(
+        queue: &Queue,
+        class: PriorityClass,
+        call: u64,
+        bytes: usize,
+    ) -> Result<(), EnqueueError> {
         let data = Bytes::from(vec![7; bytes]);
-        frame(call, SnapshotChunk { data, ..SnapshotChunk::default() })
+        queue.push(class, frame(call, SnapshotChunk { data, ..SnapshotChunk::default() }), None)
     }
 
-    async fn calls(queue: &Queue, most: usize) -> Vec<u64> {
-        let packet = queue.take(most, |_| true).await.unwrap().packet;
+    async fn calls(queue: &Queue, max_bytes: usize) -> Vec<u64> {
+        let packet = queue.take(max_bytes, |_| true).await.unwrap().packet;
         packet.frames.iter().map(|frame| frame.call).collect()
     }
 
     #[tokio::test]
-    async fn lanes_go_in_their_order_and_frames_of_a_lane_in_theirs() {
+    async fn frames_are_sent_by_priority_then_in_fifo_order() {
         let queue = Queue::new(1 << 20);
-        for (call, lane) in [(1, Lane::Clients), (2, Lane::Nodes), (3, Lane::Urgent)] {
-            queue.push(lane, frame(call, Ping::default()), None).unwrap();
-            queue.push(lane, frame(call + 10, Ping::default()), None).unwrap();
+        for (call, class) in [(1, Clients), (2, Nodes), (3, Urgent)] {
+            queue.push(class, frame(call, Ping::default()), None).unwrap();
+            queue.push(class, frame(call + 10, Ping::default()), None).unwrap();
         }
         assert_eq!(calls(&queue, 1 << 20).await, [3, 13, 2, 12, 1, 11]);
     }
 
     #[tokio::test]
-    async fn a_packet_ends_at_its_size_and_a_larger_frame_goes_alone() {
+    async fn packet_size_is_limited_and_a_larger_frame_is_sent_alone() {
         let queue = Queue::new(1 << 20);
-        queue.push(Lane::Nodes, part(1, 1000), None).unwrap();
-        queue.push(Lane::Nodes, part(2, 1000), None).unwrap();
-        queue.push(Lane::Nodes, part(3, 9000), None).unwrap();
-        queue.push(Lane::Nodes, part(4, 10), None).unwrap();
-        queue.push(Lane::Clients, part(5, 9000), None).unwrap();
+        push_chunk(&queue, Nodes, 1, 1000).unwrap();
+        push_chunk(&queue, Nodes, 2, 1000).unwrap();
+        push_chunk(&queue, Nodes, 3, 9000).unwrap();
+        push_chunk(&queue, Nodes, 4, 10).unwrap();
+        push_chunk(&queue, Clients, 5, 9000).unwrap();
         assert_eq!(calls(&queue, 3000).await, [1, 2]);
         assert_eq!(calls(&queue, 3000).await, [3]);
         assert_eq!(calls(&queue, 3000).await, [4]);
@@ -296,30 +313,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_lane_has_its_ceiling() {
+    async fn each_class_has_its_own_limit() {
         let queue = Queue::new(10_000);
-        for (call, lane) in [(1, Lane::Clients), (2, Lane::Nodes)] {
-            // What waits in one takes nothing from the others.
-            queue.push(lane, part(call, 8000), None).unwrap();
-            assert_eq!(queue.push(lane, part(call, 4000), None), Err(Refusal::Full));
+        for (call, class) in [(1, Clients), (2, Nodes)] {
+            // A full class does not affect the others.
+            push_chunk(&queue, class, call, 8000).unwrap();
+            assert_eq!(push_chunk(&queue, class, call, 4000), Err(EnqueueError::Full));
         }
-        queue.push(Lane::Urgent, part(3, 4000), None).unwrap();
-        assert_eq!(queue.push(Lane::Urgent, part(4, URGENT), None), Err(Refusal::Full));
+        push_chunk(&queue, Urgent, 3, 4000).unwrap();
+        assert_eq!(push_chunk(&queue, Urgent, 4, MAX_URGENT_BYTES), Err(EnqueueError::Full));
         assert_eq!(calls(&queue, 1 << 20).await, [3, 2, 1]);
-        // All room is back, and an empty lane takes one frame of any size.
-        queue.push(Lane::Nodes, part(5, 50_000), None).unwrap();
+        // An empty class accepts one frame of any size.
+        push_chunk(&queue, Nodes, 5, 50_000).unwrap();
     }
 
     #[tokio::test]
-    async fn clients_have_a_share_however_much_nodes_say() {
+    async fn node_traffic_does_not_starve_clients() {
         let queue = Queue::new(1 << 20);
-        queue.push(Lane::Clients, part(0, 1000), None).unwrap();
-        queue.push(Lane::Clients, part(0, 1000), None).unwrap();
+        push_chunk(&queue, Clients, 0, 1000).unwrap();
+        push_chunk(&queue, Clients, 0, 1000).unwrap();
         let mut order = Vec::new();
         for call in 1..=12 {
-            // The next one is there before this one has left.
-            queue.push(Lane::Nodes, part(call, 1000), None).unwrap();
-            queue.push(Lane::Nodes, part(call, 1000), None).unwrap();
+            // Keeps the node class non-empty.
+            push_chunk(&queue, Nodes, call, 1000).unwrap();
+            push_chunk(&queue, Nodes, call, 1000).unwrap();
             order.extend(calls(&queue, 1).await);
         }
         let turns: Vec<_> = (0..order.len()).filter(|at| order[*at] == 0).collect();
@@ -327,17 +344,17 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn frames_of_all_who_are_about_to_push_go_together() {
+    async fn frames_from_concurrent_senders_share_a_packet() {
         let queue = Arc::new(Queue::new(1 << 20));
         let all = tokio::spawn(async move {
             let taker = queue.clone();
             let taken = tokio::spawn(async move { calls(&taker, 1 << 20).await });
-            // On the one thread there is, it waits by then.
+            // With one worker thread, the writer is waiting after this yield.
             tokio::task::yield_now().await;
             for call in 1..=5 {
                 let queue = queue.clone();
                 tokio::spawn(async move {
-                    queue.push(Lane::Nodes, frame(call, Ping::default()), None).unwrap();
+                    queue.push(Nodes, frame(call, Ping::default()), None).unwrap();
                 });
             }
             taken.await.unwrap()
@@ -346,15 +363,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unwanted_frames_are_dropped_and_a_closed_queue_gives_nothing() {
+    async fn unwanted_frames_are_dropped_and_a_closed_queue_returns_none() {
         let queue = Queue::new(1 << 20);
-        queue.push(Lane::Nodes, part(1, 10), None).unwrap();
-        queue.push(Lane::Nodes, part(2, 10), None).unwrap();
+        push_chunk(&queue, Nodes, 1, 10).unwrap();
+        push_chunk(&queue, Nodes, 2, 10).unwrap();
         let packet = queue.take(1000, |frame| frame.call != 1).await.unwrap().packet;
         assert_eq!(packet.frames.len(), 1);
-        queue.push(Lane::Nodes, part(3, 10), None).unwrap();
+        push_chunk(&queue, Nodes, 3, 10).unwrap();
         queue.close();
         assert!(queue.take(1000, |_| true).await.is_none());
-        assert_eq!(queue.push(Lane::Nodes, part(4, 10), None), Err(Refusal::Closed));
+        assert_eq!(push_chunk(&queue, Nodes, 4, 10), Err(EnqueueError::Closed));
     }
 }

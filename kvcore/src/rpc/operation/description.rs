@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::rpc::message;
 use crate::types::level::FeatureLevel;
 
-/// What the code that carries, checks and counts a request must know about it.
+/// The properties used to send, authorize and count a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Description<'a> {
     pub(crate) name: Name,
@@ -25,11 +25,11 @@ pub(crate) struct Name {
     pub(crate) label: Option<usize>,
 }
 
-/// A feature level, and what the error says needs it.
+/// A feature level, and the feature's name for error messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Feature(pub(crate) FeatureLevel, pub(crate) &'static str);
 
-/// The permission that a request needs. A node may make any request, except as `Member` says.
+/// The permission that a request needs. A node may make any request, subject to `Member`.
 #[derive(Clone, Copy)]
 pub(crate) enum Needs<'a> {
     /// A node certificate.
@@ -92,7 +92,7 @@ impl Needs<'_> {
     }
 }
 
-/// What the audit log records of a request.
+/// The details of a request for the audit log.
 #[derive(Clone, Copy)]
 pub(crate) enum Audit<'a> {
     Text(&'static str),
@@ -109,7 +109,7 @@ pub(crate) enum Audit<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum Route<'a> {
     /// The node that receives it.
-    Here,
+    Local,
     /// A replica on that node: its group and its id.
     Replica(u32, u64),
     /// The key's partition.
@@ -130,13 +130,13 @@ pub(crate) enum Route<'a> {
 }
 
 impl Route<'_> {
-    /// What a request counts for in its partition's request rate.
+    /// The request's weight in its partition's request rate.
     pub(crate) fn operations(self) -> usize {
         match self {
             Self::Keys(many) => many.keys.len(),
             Self::Changes(batch) => batch.changes.len(),
             Self::Part(_, Some(batch)) if !batch.expiries.is_empty() => batch.writes.len(),
-            Self::Here
+            Self::Local
             | Self::Replica(..)
             | Self::Key(_)
             | Self::KeyValue(..)

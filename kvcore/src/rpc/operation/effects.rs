@@ -1,4 +1,4 @@
-//! What an operation does with each of its keys, for quotas and for sampling.
+//! The effect of an operation on each of its keys, for quotas and sampling.
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use std::cell::LazyCell;

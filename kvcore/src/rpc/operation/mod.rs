@@ -1,8 +1,8 @@
 //! One description of each request, from which links, authorization, routing, metrics and the audit log take their rules.
 //!
 //! - `description` defines the properties of a request.
-//! - `effects` says what an operation does with each key.
-//! - `table` gives them for every request. Its matches have no default arm and a [`Description`] has no default, so a
+//! - `effects` classifies an operation's effect on each key.
+//! - `table` describes every request. Its matches have no default arm and a [`Description`] has no default, so a
 //!   new request does not compile until all of its properties are stated.
 
 mod description;

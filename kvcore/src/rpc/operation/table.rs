@@ -57,7 +57,7 @@ fn uncounted(text: &'static str) -> Name {
 #[rustfmt::skip]
 pub(crate) fn describe(request: &Body) -> Description<'_> {
     use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User, WriteAudited};
-    use Route::{Here, Replica};
+    use Route::{Local, Replica};
     let (name, permission, level, route, priority) = match request {
         Body::Execute(execute) => return describe_execute(execute),
         Body::Operate(operate) => return describe_operate(operate),
@@ -68,28 +68,28 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
         Body::HandOver(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
         Body::AskReadLease(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
         Body::RevokeReadLease(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
-        Body::Confirm(_) | Body::Quiesce(_) => (uncounted("raft"), Member, None, Here, Leadership),
+        Body::Confirm(_) | Body::Quiesce(_) => (uncounted("raft"), Member, None, Local, Leadership),
         Body::SnapshotChunk(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),
         Body::SnapshotInstall(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),
-        Body::Propose(_) | Body::PrepareLevel(_) => (uncounted("metadata"), Member, None, Here, Control),
-        Body::SyncAccess(_) => (uncounted("metadata"), Node, None, Here, Control),
-        Body::Join(it) => (uncounted("join"), NodeAudited(Audit::Join(it)), None, Here, Control),
-        Body::Ping(it) if it.links => (uncounted("ping"), Node, None, Here, Control),
-        Body::Ping(_) => (uncounted("ping"), Node, None, Here, Ping),
+        Body::Propose(_) | Body::PrepareLevel(_) => (uncounted("metadata"), Member, None, Local, Control),
+        Body::SyncAccess(_) => (uncounted("metadata"), Node, None, Local, Control),
+        Body::Join(it) => (uncounted("join"), NodeAudited(Audit::Join(it)), None, Local, Control),
+        Body::Ping(it) if it.links => (uncounted("ping"), Node, None, Local, Control),
+        Body::Ping(_) => (uncounted("ping"), Node, None, Local, Ping),
 
-        Body::Route(_) => (counted(Label::Routes), User, None, Here, Control),
-        Body::Describe(_) | Body::Check(_) => (counted(Label::Status), User, None, Here, Control),
+        Body::Route(_) => (counted(Label::Routes), User, None, Local, Control),
+        Body::Describe(_) | Body::Check(_) => (counted(Label::Status), User, None, Local, Control),
 
-        Body::Plan(_) => (admin("plan"), Admin, None, Here, Control),
-        Body::ListAccess(_) => (admin("list_access"), Admin, None, Here, Control),
+        Body::Plan(_) => (admin("plan"), Admin, None, Local, Control),
+        Body::ListAccess(_) => (admin("list_access"), Admin, None, Local, Control),
         Body::ChangeAccess(it) => {
             let level = Some(Feature(ACCESS_CONTROL, "managing users"));
-            (admin("change_access"), AdminAudited(Audit::Access(it)), level, Here, Control)
+            (admin("change_access"), AdminAudited(Audit::Access(it)), level, Local, Control)
         }
         Body::Upgrade(it) if it.finalize => {
-            (admin("finalize_upgrade"), AdminAudited(Audit::Text("FinalizeUpgrade")), None, Here, Control)
+            (admin("finalize_upgrade"), AdminAudited(Audit::Text("FinalizeUpgrade")), None, Local, Control)
         }
-        Body::Upgrade(_) => (admin("upgrade_status"), Admin, None, Here, Control),
+        Body::Upgrade(_) => (admin("upgrade_status"), Admin, None, Local, Control),
         Body::Manage(it) => {
             let (name, level) = match it.action {
                 Some(manage::Action::Leave(_)) => ("leave", None),
@@ -104,18 +104,18 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
                 None => ("admin", None),
             };
             let audit = it.action.as_ref().map_or(Audit::Text("unknown"), Audit::Manage);
-            (admin(name), AdminAudited(audit), level, Here, Control)
+            (admin(name), AdminAudited(audit), level, Local, Control)
         }
         Body::Colocate(it) => match &it.subject {
             Some(colocate::Subject::Rule(rule)) => {
-                (admin("colocate"), AdminAudited(Audit::Colocate(rule)), Some(Feature(KEY_GROUPS, "a key group")), Here, Control)
+                (admin("colocate"), AdminAudited(Audit::Colocate(rule)), Some(Feature(KEY_GROUPS, "a key group")), Local, Control)
             }
             Some(colocate::Subject::Queue(queue)) => {
                 let permission = WriteAudited(queue, Audit::Text("DeclareQueues"));
-                (admin("colocate"), permission, Some(Feature(KEY_GROUPS, "a queue")), Here, Control)
+                (admin("colocate"), permission, Some(Feature(KEY_GROUPS, "a queue")), Local, Control)
             }
             // Routes have the rules too.
-            None => (counted(Label::Status), User, None, Here, Control),
+            None => (counted(Label::Status), User, None, Local, Control),
         },
         Body::Backup(it) => {
             use backup::Step::{Begin, Confirm, Keep, Pin, Read, Resolve};
@@ -124,7 +124,7 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
                 Some(Read(_) | Keep(_)) | None => (Needs::Backup, None),
                 Some(Pin(_) | Confirm(_) | Resolve(_)) => (Node, None),
             };
-            (uncounted("backup"), permission, level, Here, Control)
+            (uncounted("backup"), permission, level, Local, Control)
         }
     };
     Description { name, permission, level, route, priority, retry: Ambiguous }
@@ -135,7 +135,7 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
 fn describe_operate(request: &message::Operate) -> Description<'_> {
     use Needs::{Admin, AdminAudited, Backup, Node};
     use operate::Action;
-    let Some(action) = &request.action else { return Description { route: Route::Here, ..unknown() } };
+    let Some(action) = &request.action else { return Description { route: Route::Local, ..unknown() } };
     let audited = AdminAudited(Audit::Operate(action));
     let (name, permission, level) = match action {
         Action::Usage(_) => ("usage", Admin, None),
@@ -155,7 +155,7 @@ fn describe_operate(request: &message::Operate) -> Description<'_> {
         Action::BackupDone(_) => ("backup", Backup, Some(Feature(QUOTAS, "recording a backup"))),
     };
     let permission = if request.local { Node } else { permission };
-    Description { name: uncounted(name), permission, level, route: Route::Here, priority: Control, retry: Ambiguous }
+    Description { name: uncounted(name), permission, level, route: Route::Local, priority: Control, retry: Ambiguous }
 }
 
 /// Describes an operation on the data of partitions.
@@ -176,7 +176,7 @@ pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
 #[rustfmt::skip]
 fn describe_operation(operation: &Operation) -> Description<'_> {
     use Needs::{Admin, AdminAudited, AsCommit, Commit, Node, Read, ReadWrite, Write, WriteAll};
-    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Part, Partition};
+    use Route::{Changes, Local, Home, Key, KeyValue, Keys, Part, Partition};
     let (name, permission, level, route, retry) = match operation {
         Operation::Coordinate(message::Coordinate { step: Some(step) }) => return describe_step(step),
         Operation::Coordinate(message::Coordinate { step: None }) => return unknown(),
@@ -193,7 +193,7 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
         }
         Operation::ReadBatch(it) => {
             let name = counted(if it.keys.is_empty() { Label::Scan } else { Label::GetMany });
-            (name, Read(&it.keys, &it.scans), None, Here, Safe)
+            (name, Read(&it.keys, &it.scans), None, Local, Safe)
         }
 
         Operation::Put(it) => (counted(Label::Put), Write(&it.key), None, KeyValue(&it.key, &it.value), Ambiguous),
@@ -261,7 +261,7 @@ fn describe_step(step: &Step) -> Description<'_> {
             (counted(Label::Ttl), Read(&it.keys, &[]), level, Client, Reread(it.consistency, it.nearest))
         }
         Step::Lease(it) => match it.action {
-            // A lease is for writers. Its random id keeps other users from it.
+            // Leases need write permission. Other users cannot guess a lease's random id.
             Some(GrantMs(_) | Renew(_) | Revoke(_)) | None => {
                 (counted(Label::Lease), WriteAll(&[]), coordination("a lease"), Client, Ambiguous)
             }

@@ -44,12 +44,12 @@ fn a_logged_command_needs_write_permission_and_a_level_that_can_decode_it() {
             mutation,
             Mutation::Put { .. } | Mutation::Delete { .. } | Mutation::Batch { .. }
         );
-        let least = match (original, mutation.is_timed()) {
+        let min_level = match (original, mutation.is_timed()) {
             (true, _) => 0,
             (false, false) => TRANSACTIONS,
             (false, true) => COORDINATION,
         };
-        assert!(level.map_or(0, |feature| feature.0) >= least, "{execute:?}");
+        assert!(level.map_or(0, |feature| feature.0) >= min_level, "{execute:?}");
         assert_eq!(retry, Ambiguous, "{execute:?}");
         if mutation.accesses().any(|access| matches!(access, Access::Write(_))) {
             let guarded =
@@ -68,7 +68,7 @@ fn operations_on_data_need_a_grant_and_do_not_use_the_quota_of_raft() {
         assert!(!matches!(permission, Needs::User), "{execute:?}");
         assert!([Client, Waiting, Poll].contains(&priority), "{execute:?}");
         // Only a replica checks the level of an operation.
-        assert!(level.is_none() || !matches!(route, Route::Here), "{execute:?}");
+        assert!(level.is_none() || !matches!(route, Route::Local), "{execute:?}");
     }
 }
 

@@ -4,12 +4,12 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use super::Inner;
-use super::connect::carry;
+use super::connect::run_link;
 use super::incarnations::Rejection;
 use crate::rpc::convert;
 use crate::rpc::grpc::{self, Incoming, Outgoing};
 use crate::rpc::handler::Origin;
-use crate::rpc::link::{Lifeline, Link, handshake};
+use crate::rpc::link::{CloseOnDrop, Link, handshake};
 use crate::rpc::message::frame;
 use crate::types::{Error, Kind, Result};
 
@@ -17,28 +17,23 @@ use crate::types::{Error, Kind, Result};
 const LINGER: Duration = Duration::from_secs(1);
 
 impl Inner {
-    /// Accepts a link. The dialer sends its hello first.
+    /// Accepts a link. The dialer sends its handshake first.
     pub(super) fn accept(
         &self,
         mut outgoing: Outgoing,
         mut incoming: Incoming,
-        door: grpc::Door,
+        guard: grpc::LinkGuard,
         origin: Result<Origin>,
     ) -> Result<()> {
         let pool = Weak::clone(&self.this);
-        let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
+        let close_on_drop = CloseOnDrop(Link::new(self.queue_bytes, guard.activity()));
         self.spawn(async move {
             let origin = match origin {
                 Ok(origin) => origin,
                 // Nothing from a refused caller is decoded.
                 Err(error) => {
-                    drop(
-                        handshake::send(
-                            &mut outgoing,
-                            frame::Body::Failure(convert::failure(&error)),
-                        )
-                        .await,
-                    );
+                    let refusal = frame::Body::Failure(convert::failure(&error));
+                    drop(handshake::send(&mut outgoing, refusal).await);
                     return tokio::time::sleep(LINGER).await;
                 }
             };
@@ -48,7 +43,7 @@ impl Inner {
             let (probe, from_node) = (hello.probe, hello.node != 0);
             let allowed = match from_node || probe || hello.bulk {
                 true => inner.check_node(origin),
-                false => door.check_client().map(|()| origin),
+                false => guard.check_client().map(|()| origin),
             };
             if let Ok(Origin { connection: Some(connection), user, .. }) = &allowed
                 && !(from_node || probe || hello.bulk)
@@ -74,8 +69,8 @@ impl Inner {
                 // Stays open until the prober has read the answer.
                 drop(handshake::receive(&mut incoming).await);
             } else if let (Ok(caller), Ok(())) = (admitted, sent) {
-                door.greeted();
-                carry(&pool, lifeline, caller, None, incoming, outgoing).await;
+                guard.mark_established();
+                run_link(&pool, close_on_drop, caller, None, incoming, outgoing).await;
             }
         })
     }

@@ -31,7 +31,7 @@ pub struct PeerRecord {
 /// Why a peer refused this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rejection {
-    /// The peer is still opening its log, and cannot judge yet.
+    /// The peer is still opening its log, and cannot check incarnations yet.
     Opening,
     /// The peer has seen a later state of this node's log.
     RolledBack,
@@ -104,7 +104,7 @@ struct Peer {
     incarnation: u64,
     /// Shared with its links.
     sequence: Arc<AtomicU64>,
-    /// What counts until it has reported a sequence.
+    /// The record in effect until this incarnation reports a sequence.
     before: PeerRecord,
 }
 
@@ -143,7 +143,7 @@ impl Incarnations {
         self.0.lock().sequence.get_or_init(|| sequence);
     }
 
-    /// What is known of the peers, after dropping unlinked nodes that are not members.
+    /// The peers' records, after dropping unlinked nodes that are not members.
     pub fn records(&self, is_member: impl Fn(&NodeId) -> bool) -> Vec<PeerRecord> {
         let mut state = self.0.lock();
         state.peers.retain(|node, peer| is_member(node) || peer.is_linked());
@@ -167,7 +167,7 @@ impl Incarnations {
         };
     }
 
-    pub(crate) fn introduce(&self, hello: &mut Hello) {
+    pub(crate) fn fill_handshake(&self, hello: &mut Hello) {
         let state = self.0.lock();
         (hello.incarnation, hello.start_sequence) = (state.incarnation, state.start_sequence);
     }
@@ -210,10 +210,10 @@ mod tests {
 
     #[test]
     fn a_copy_displaces_the_original_only_by_serving() {
-        let witness = Incarnations::default();
-        witness.start(1, 0, &[]);
+        let observer = Incarnations::default();
+        observer.start(1, 0, &[]);
         let admit = |incarnation, start_sequence| {
-            witness
+            observer
                 .admit(&Hello { node: 7, incarnation, start_sequence, ..Hello::default() })
                 .map_err(|error| Rejection::of(&error).unwrap())
         };

@@ -30,23 +30,23 @@ use self::peer::Peer;
 use self::slots::{Route, Slots, Target};
 use super::accepted::Accepted;
 use super::cluster_time::ClusterTime;
-use super::gateway::Front;
+use super::gateway::Gateway;
 use super::grpc;
 use super::handler::{Caller, Handler, Origin};
 use super::link::activity::Activity;
 use super::link::handshake::Identity;
-use super::link::inbound::{Budgets, Serving};
-use super::link::{Ending, Lifeline, Link};
+use super::link::inbound::{Budgets, Dispatcher};
+use super::link::{CloseOnDrop, CloseReason, Link};
 use super::message::{Hello, frame};
-use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam, os};
+use crate::types::{ClusterId, Environment, Error, Kind, Limits, NodeId, Result, os};
 
-/// How long a dial may take, from the name lookup to the other side's hello.
-const DIAL: Duration = Duration::from_secs(3);
-/// The least time between two warnings about failed handshakes.
-const WARNINGS: Duration = Duration::from_secs(10);
-/// How long `close` waits before it stops what has not stopped by itself.
-const CLOSING: Duration = Duration::from_secs(2);
-/// The most bytes that wait to be sent over one link, of nodes, and as many of clients.
+/// Covers the name lookup, the connection and the handshake.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The minimum time between two warnings about failed handshakes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// How long `close` waits before it aborts the remaining tasks.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The send queue limit of one link, applied separately to node and client traffic.
 const QUEUE_BYTES: usize = 64 * 1024 * 1024;
 
 /// All links of one process: those it dialed and those it accepted. Cheap to clone; every clone may
@@ -68,12 +68,12 @@ pub(super) struct Inner {
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Duration>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
-    seam: Seam,
+    env: Environment,
     time: ClusterTime,
     queue_bytes: usize,
-    /// What each connection receives before it is read, in bytes.
+    /// The flow-control window of each connection, in bytes.
     window: u32,
-    names: grpc::Names,
+    resolver: grpc::Resolver,
     transport: Arc<grpc::Transport>,
     budgets: Budgets,
     runtime: Option<Handle>,
@@ -84,20 +84,18 @@ pub(super) struct Inner {
 }
 
 impl Pool {
-    /// A pool without links. To be made inside a tokio runtime, which then runs its tasks; made
-    /// elsewhere, its calls fail with `Internal`.
+    /// Creates an empty pool whose tasks run on the current Tokio runtime. Without one, calls fail with `Internal`.
     ///
-    /// The handler answers what others ask; without one they get `Unsupported`. A link queues up to
-    /// `limits.inflight_bytes` or 64 MiB, whichever is less, of what nodes say, and as much again of what
-    /// clients do; all links together handle requests of up to `limits.inflight_bytes`, as much again of
-    /// what replicas say to each other, and hold as much again of large answers that are not sent yet.
+    /// Without a handler, incoming requests fail with `Unsupported`. Each link queues up to `limits.inflight_bytes`,
+    /// capped at 64 MiB, of node traffic and the same of client traffic. Across all links, `limits.inflight_bytes`
+    /// applies separately to Raft requests, other requests and unsent large replies.
     pub fn new(
         identity: Identity,
         handler: Option<Arc<dyn Handler>>,
         limits: &Limits,
-        seam: Seam,
+        env: Environment,
     ) -> Pool {
-        Pool::with_security(identity, handler, limits, seam, Security::default())
+        Pool::with_security(identity, handler, limits, env, Security::default())
     }
 
     /// As [`new`](Pool::new), with TLS or other restrictions. The pool reloads the certificates until it is closed.
@@ -105,7 +103,7 @@ impl Pool {
         identity: Identity,
         handler: Option<Arc<dyn Handler>>,
         limits: &Limits,
-        seam: Seam,
+        env: Environment,
         security: Security,
     ) -> Pool {
         let pool = Pool(Arc::new_cyclic(|this| Inner {
@@ -116,11 +114,11 @@ impl Pool {
             bootstrapping: AtomicBool::new(false),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
-            time: ClusterTime::new(seam.clock.clone()),
-            seam,
+            time: ClusterTime::new(env.clock.clone()),
+            env,
             queue_bytes: limits.inflight_bytes.min(QUEUE_BYTES),
             window: grpc::window(limits.inflight_bytes),
-            names: grpc::Names::default(),
+            resolver: grpc::Resolver::default(),
             transport: Arc::new(grpc::Transport::new(security)),
             budgets: Budgets::new(limits.inflight_bytes),
             runtime: Handle::try_current().ok(),
@@ -153,7 +151,7 @@ impl Pool {
 
     /// The wall clock of this process, in Unix milliseconds.
     pub(crate) fn wall_ms(&self) -> u64 {
-        self.0.seam.clock.wall_ms()
+        self.0.env.clock.wall_ms()
     }
 
     /// Cluster time, as this process knows it.
@@ -177,21 +175,20 @@ impl Pool {
         self.0.spawn_until_closed(task)
     }
 
-    /// Says which cluster this process belongs to from now on, after joining or founding it. Links
-    /// to processes of another one are closed, and so are those to nodes without one: they are to
-    /// introduce themselves again.
+    /// Sets this process's cluster after a join or bootstrap. Closes links to other clusters, and to nodes without a
+    /// cluster, which must repeat the handshake.
     pub fn set_cluster(&self, cluster: ClusterId) {
         self.0.identity.lock().cluster = Some(cluster);
-        let foreign = self.0.slots.lock().foreign(cluster);
+        let foreign = self.0.slots.lock().links_outside_cluster(cluster);
         for link in foreign {
-            link.end(Ending::new(
+            link.end(CloseReason::new(
                 Kind::Unavailable,
                 "the connection was reset because the node joined a cluster",
             ));
         }
     }
 
-    /// The cluster this process belongs to; for a client, the one that it met first.
+    /// The cluster this process belongs to; for a client, the first that it connected to.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.0.identity.lock().cluster
     }
@@ -201,12 +198,11 @@ impl Pool {
         &self.0.incarnations
     }
 
-    /// Writes a node's address, `host:port`, into the book. A new address drops a link that is not
-    /// up, and the pause after a failed dial.
+    /// Sets a node's `host:port`. A change cancels dials in progress and resets the backoff.
     pub fn set_address(&self, node: NodeId, address: &str) {
         let dropped = self.0.slots.lock().set_address(node, address);
         for link in dropped {
-            link.end(Ending::new(Kind::Unavailable, "the node's address has changed"));
+            link.end(CloseReason::new(Kind::Unavailable, "the node's address has changed"));
         }
     }
 
@@ -214,27 +210,26 @@ impl Pool {
     pub fn disconnect(&self, node: NodeId) {
         let links = self.0.slots.lock().all_to(node);
         for link in links {
-            link.end(Ending::new(Kind::Unavailable, "the node has restarted"));
+            link.end(CloseReason::new(Kind::Unavailable, "the node has restarted"));
         }
     }
 
-    /// A node's address, as last set or as last said by the node itself.
+    /// A node's address, as last set or as last advertised by the node itself.
     pub fn address(&self, node: NodeId) -> Option<String> {
         self.0.slots.lock().address(node).map(|address| address.to_string())
     }
 
-    /// The peer that is this node. If another one answers at its address, the link is closed and
-    /// calls fail with `Unavailable`.
+    /// A handle for a node. If another node is at its address, the link is closed and calls fail with `Unavailable`.
     pub fn node(&self, node: NodeId) -> Peer {
         Peer::remote(Arc::clone(&self.0), Target::Node(node))
     }
 
-    /// The peer that is whoever answers at this address.
+    /// A handle for any process at this address.
     pub fn address_peer(&self, address: &str) -> Peer {
         Peer::remote(Arc::clone(&self.0), Target::Address(address.into()))
     }
 
-    /// The nodes with a live link, now and as it changes.
+    /// Watches the set of nodes with a live link.
     pub fn linked(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.0.linked.subscribe()
     }
@@ -248,16 +243,16 @@ impl Pool {
         };
     }
 
-    /// Accepts links on this listener until the pool is closed, and plain calls if there is a front for them.
+    /// Serves links, and public RPCs if there is a gateway, until the pool is closed.
     ///
     /// # Errors
     /// `Closed` after [`Pool::close`].
-    pub fn serve(&self, listener: TcpListener, front: Option<Arc<dyn Front>>) -> Result<()> {
+    pub fn serve(&self, listener: TcpListener, gateway: Option<Arc<dyn Gateway>>) -> Result<()> {
         let pool = Weak::clone(&self.0.this);
         let handler = self.0.handler.lock().clone();
-        let accept = move |outgoing, incoming, door, origin| match pool.upgrade() {
-            Some(pool) => pool.accept(outgoing, incoming, door, origin),
-            None => Err(Ending::closed().error()),
+        let accept = move |outgoing, incoming, guard, origin| match pool.upgrade() {
+            Some(pool) => pool.accept(outgoing, incoming, guard, origin),
+            None => Err(CloseReason::closed().error()),
         };
         self.0.spawn(grpc::server::serve(
             listener,
@@ -265,23 +260,23 @@ impl Pool {
             self.0.transport.clone(),
             handler,
             Arc::new(accept),
-            front,
+            gateway,
             self.0.stop.subscribe(),
         ))
     }
 
-    /// Ends all links and stops all tasks, within 2 s or little more. Calls that were not sent yet,
-    /// and all later ones, answer `Closed`; the others `Timeout`.
+    /// Closes all links and stops all tasks, within about 2 s. Unsent and later calls fail with `Closed`, and sent ones
+    /// with `Timeout`.
     pub async fn close(&self) {
         let links = self.0.slots.lock().close();
         for link in links {
-            link.end(Ending::closed());
+            link.end(CloseReason::closed());
         }
         self.0.stop.send_replace(true);
         let tasks = self.0.tasks.lock().take();
         if let Some(mut tasks) = tasks {
             let all = async { while tasks.join_next().await.is_some() {} };
-            if tokio::time::timeout(CLOSING, all).await.is_err() {
+            if tokio::time::timeout(CLOSE_TIMEOUT, all).await.is_err() {
                 tasks.shutdown().await;
             }
         }
@@ -291,10 +286,10 @@ impl Pool {
 }
 
 impl Inner {
-    /// The link for a call, dialed if need be.
+    /// The link for a call, dialed if necessary.
     pub(super) fn link(&self, target: &Target) -> Result<Arc<Link>> {
         let route = {
-            let now = self.seam.clock.monotonic();
+            let now = self.env.clock.monotonic();
             self.slots
                 .lock()
                 .route(target, now, || Link::new(self.queue_bytes, Activity::default()))
@@ -302,8 +297,8 @@ impl Inner {
         match route? {
             Route::Link(link) => Ok(link),
             Route::Dial(link, address) => {
-                let lifeline = Lifeline(Arc::clone(&link));
-                let dial = dial(Weak::clone(&self.this), target.clone(), address, lifeline);
+                let close_on_drop = CloseOnDrop(Arc::clone(&link));
+                let dial = dial(Weak::clone(&self.this), target.clone(), address, close_on_drop);
                 self.spawn(dial).map(|()| link)
             }
         }
@@ -316,7 +311,7 @@ impl Inner {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<()> {
         let mut tasks = self.tasks.lock();
-        let tasks = tasks.as_mut().ok_or_else(|| Ending::closed().error())?;
+        let tasks = tasks.as_mut().ok_or_else(|| CloseReason::closed().error())?;
         let runtime = self.runtime.as_ref().ok_or_else(|| {
             Error::internal("the connection pool was created outside a Tokio runtime")
         })?;
@@ -335,10 +330,10 @@ impl Inner {
         })
     }
 
-    /// Checks a hello. A client without a cluster adopts the first that it meets.
+    /// Validates a handshake. A client without a cluster adopts the peer's.
     fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
         let mut identity = self.identity.lock();
-        let caller = identity.admit(hello.clone(), self.seam.clock.wall_ms())?;
+        let caller = identity.admit(hello.clone(), self.env.clock.wall_ms())?;
         // A client's link is never checked again, so the node must already have its cluster. Both sides enforce
         // that, because the other may be an older version.
         let unjoined = match (identity.node, caller.node) {
@@ -357,8 +352,8 @@ impl Inner {
     }
 
     fn hello(&self, bulk: bool) -> frame::Body {
-        let mut hello = self.identity.lock().hello(bulk, self.seam.clock.wall_ms());
-        self.incarnations.introduce(&mut hello);
+        let mut hello = self.identity.lock().hello(bulk, self.env.clock.wall_ms());
+        self.incarnations.fill_handshake(&mut hello);
         if hello.node == 0 {
             hello.process = os::process_name();
         }
@@ -371,55 +366,60 @@ impl Inner {
 
     /// Logs a failed handshake that an operator must know about.
     fn warn(&self, error: &Error) {
-        let (now, mut warned) = (self.seam.clock.monotonic(), self.warned.lock());
+        let (now, mut warned) = (self.env.clock.monotonic(), self.warned.lock());
         if error.kind() != Kind::Unavailable
             && error.kind() != Kind::Closed
-            && warned.is_none_or(|then| now >= then + WARNINGS)
+            && warned.is_none_or(|then| now >= then + WARNING_INTERVAL)
         {
             *warned = Some(now);
             tracing::warn!(%error, "handshake refused");
         }
     }
 
-    fn opened(&self, link: &Arc<Link>, caller: &Arc<Caller>, dialed: Option<&Target>) -> Serving {
+    fn opened(
+        &self,
+        link: &Arc<Link>,
+        caller: &Arc<Caller>,
+        dialed: Option<&Target>,
+    ) -> Dispatcher {
         link.open(caller);
         let is_client = self.identity.lock().node.is_none();
         {
             let mut slots = self.slots.lock();
             if slots.closed() {
-                link.end(Ending::closed());
+                link.end(CloseReason::closed());
             } else {
                 slots.opened(link, caller, dialed);
                 if let Some(node) = caller.node.filter(|_| is_client && dialed.is_some()) {
                     slots.keep_one_link(node);
                 }
-                self.tell_linked(&slots);
+                self.publish_linked(&slots);
             }
         }
         let handler = self.handler.lock().clone();
-        Serving::new(Arc::clone(link), handler, Arc::clone(caller), self.budgets.clone())
+        Dispatcher::new(Arc::clone(link), handler, Arc::clone(caller), self.budgets.clone())
     }
 
     fn lost(
         &self,
         link: &Arc<Link>,
         dialed: Option<&Target>,
-        ending: &Ending,
+        reason: &CloseReason,
         opened_at: Duration,
     ) {
-        let now = self.seam.clock.monotonic();
-        let lived = now.saturating_sub(opened_at);
+        let now = self.env.clock.monotonic();
+        let uptime = now.saturating_sub(opened_at);
         let mut slots = self.slots.lock();
-        slots.lost(link, dialed, ending, lived, now, self.seam.entropy.next_u64());
-        self.tell_linked(&slots);
+        slots.lost(link, dialed, reason, uptime, now, self.env.entropy.next_u64());
+        self.publish_linked(&slots);
     }
 
-    /// To be called with the lock held, so that the last word is the newest.
-    fn tell_linked(&self, slots: &Slots) {
+    /// Call with the lock held, so that updates are published in order.
+    fn publish_linked(&self, slots: &Slots) {
         let linked = slots.linked();
-        self.linked.send_if_modified(|told| {
-            let changed = *told != linked;
-            *told = linked;
+        self.linked.send_if_modified(|published| {
+            let changed = *published != linked;
+            *published = linked;
             changed
         });
     }

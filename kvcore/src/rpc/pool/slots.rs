@@ -6,32 +6,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::rpc::handler::Caller;
-use crate::rpc::link::{Ending, Link};
+use crate::rpc::link::{CloseReason, Link};
 use crate::rpc::operation::Priority;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
-/// The pause after a first failed dial; it doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause. A link that lived for less counts as a failed dial as well, so that one that
-/// is closed as soon as it is open is not dialed in a tight loop.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Processes to remember before those that are idle are forgotten.
-const REMEMBERED: usize = 1024;
+/// The backoff after the first failed dial. It doubles with each failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+/// A link that lived for less than this also counts as a failed dial, which prevents a tight reconnect loop.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// At this many slots, idle ones are evicted.
+const EVICTION_THRESHOLD: usize = 1024;
 
-/// Whom a peer stands for.
+/// The destination of a call.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Target {
-    /// That node, wherever it is.
+    /// A node, at any address.
     Node(NodeId),
-    /// That node, over the link that is for snapshots only.
+    /// A node's snapshot link.
     Bulk(NodeId),
-    /// Whoever answers there.
+    /// Any process at this address.
     Address(Arc<str>),
 }
 
 impl Target {
-    /// Where to send that request: pieces of a snapshot would delay what is behind them.
-    pub(crate) fn carrying(&self, priority: Priority) -> Target {
+    /// Selects the snapshot link for snapshot chunks, which would delay other requests.
+    pub(crate) fn for_priority(&self, priority: Priority) -> Target {
         match (self, priority) {
             (Target::Node(node), Priority::Snapshot) => Target::Bulk(*node),
             _ => self.clone(),
@@ -49,7 +48,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// What to do with a call.
+/// How to send a call.
 pub(crate) enum Route {
     /// Put it on this link.
     Link(Arc<Link>),
@@ -63,10 +62,10 @@ struct Slot {
     open: Vec<Arc<Link>>,
     dialing: Option<Arc<Link>>,
     failures: u32,
-    /// On the seam's monotonic clock.
+    /// On the injected monotonic clock.
     retry_at: Duration,
-    failure: Option<Ending>,
-    /// Whether the log says that it is down: only changes are logged.
+    failure: Option<CloseReason>,
+    /// Whether the peer was logged as down. Only changes are logged.
     down: bool,
 }
 
@@ -75,19 +74,19 @@ impl Slot {
         self.open.is_empty() && self.dialing.is_none() && self.retry_at <= now
     }
 
-    /// Notes a failed dial and sets the pause. `chance` takes up to a quarter off it, so that many
-    /// nodes do not knock at a restarted one in step.
-    fn pause(&mut self, ending: Ending, now: Duration, chance: u64) {
-        let doubled = FIRST_PAUSE.saturating_mul(1 << self.failures.min(10)).min(LONGEST_PAUSE);
+    /// Records a failed dial and sets the backoff. `jitter` shortens it by up to a quarter, so that nodes do not all
+    /// redial a restarted peer at once.
+    fn back_off(&mut self, reason: CloseReason, now: Duration, jitter: u64) {
+        let doubled = INITIAL_BACKOFF.saturating_mul(1 << self.failures.min(10)).min(MAX_BACKOFF);
         self.failures = self.failures.saturating_add(1);
-        self.retry_at = now + doubled - doubled.mul_f64((chance % 1024) as f64 / 4096.0);
-        self.failure = Some(ending);
+        self.retry_at = now + doubled - doubled.mul_f64((jitter % 1024) as f64 / 4096.0);
+        self.failure = Some(reason);
     }
 
-    fn went_down(&mut self, target: &Target, ending: &Ending) {
-        // A node is down when the link that carries its elections is: the other one says nothing.
+    fn mark_down(&mut self, target: &Target, reason: &CloseReason) {
+        // Only the main link, which carries elections, determines whether a node is down.
         if !matches!(target, Target::Bulk(_)) && !std::mem::replace(&mut self.down, true) {
-            let error = ending.error();
+            let error = reason.error();
             tracing::warn!(peer = %target, %error, "peer is down");
         }
     }
@@ -107,8 +106,7 @@ impl Slots {
     /// The link for a call to that target.
     ///
     /// # Errors
-    /// `Closed`; `Unavailable` if there is no address; what the last dial failed with, in the pause
-    /// after it.
+    /// `Closed`; `Unavailable` if there is no address; the last dial's error during the backoff.
     pub(crate) fn route(
         &mut self,
         target: &Target,
@@ -116,9 +114,9 @@ impl Slots {
         link: impl FnOnce() -> Arc<Link>,
     ) -> Result<Route> {
         if self.closed {
-            return Err(Ending::closed().error());
+            return Err(CloseReason::closed().error());
         }
-        if self.slots.len() >= REMEMBERED && !self.slots.contains_key(target) {
+        if self.slots.len() >= EVICTION_THRESHOLD && !self.slots.contains_key(target) {
             self.slots.retain(|_, slot| !slot.idle(now));
         }
         let address = match target {
@@ -152,10 +150,12 @@ impl Slots {
 
     /// Every open link that leads to a node, whatever it was dialed for. One may be listed twice.
     pub(crate) fn all_to(&self, node: NodeId) -> Vec<Arc<Link>> {
+        self.open_matching(|caller| caller.node == Some(node))
+    }
+
+    fn open_matching(&self, matches: impl Fn(&Caller) -> bool) -> Vec<Arc<Link>> {
         let open = self.slots.values().flat_map(|slot| &slot.open);
-        open.filter(|link| link.caller().is_some_and(|caller| caller.node == Some(node)))
-            .cloned()
-            .collect()
+        open.filter(|link| link.caller().is_some_and(|caller| matches(&caller))).cloned().collect()
     }
 
     /// Whether the link to a target was lost or could not be opened.
@@ -174,8 +174,7 @@ impl Slots {
         usable.map(|(relay, _)| *relay)
     }
 
-    /// Puts an open link where calls find it: at the target it was dialed for, if it was dialed, and
-    /// at the node that it leads to. `caller` is who is there, and what the link is for.
+    /// Registers an open link under the target that it was dialed for, if any, and under the peer's node id.
     pub(crate) fn opened(&mut self, link: &Arc<Link>, caller: &Caller, dialed: Option<&Target>) {
         let node = caller.node.map(if caller.bulk { Target::Bulk } else { Target::Node });
         let dialed = dialed.filter(|dialed| Some(*dialed) != node.as_ref());
@@ -198,7 +197,7 @@ impl Slots {
         }
     }
 
-    /// Leaves a node one link to be called over, preferably the one dialed for it. For clients: they do not ping an
+    /// Keeps only one link to a node, preferably the one dialed by its id. For clients: they do not ping an
     /// idle link, so a fallback to one would wait for a silent node a second time.
     pub(crate) fn keep_one_link(&mut self, node: NodeId) {
         let addresses = self.slots.iter().filter(|(to, _)| matches!(to, Target::Address(_)));
@@ -208,34 +207,34 @@ impl Slots {
         slot.open.truncate(1);
     }
 
-    /// Takes back a link that could not be opened.
+    /// Removes a link that failed to open.
     pub(crate) fn failed(
         &mut self,
         target: &Target,
         link: &Arc<Link>,
-        ending: &Ending,
+        reason: &CloseReason,
         now: Duration,
-        chance: u64,
+        jitter: u64,
     ) {
         let Some(slot) = self.slots.get_mut(target) else { return };
         if slot.dialing.as_ref().is_some_and(|dialing| Arc::ptr_eq(dialing, link)) {
             slot.dialing = None;
-            slot.pause(ending.clone(), now, chance);
+            slot.back_off(reason.clone(), now, jitter);
             if slot.open.is_empty() {
-                slot.went_down(target, ending);
+                slot.mark_down(target, reason);
             }
         }
     }
 
-    /// Takes a link out that was open for `lived`.
+    /// Removes a link that was open for `uptime`.
     pub(crate) fn lost(
         &mut self,
         link: &Arc<Link>,
         dialed: Option<&Target>,
-        ending: &Ending,
-        lived: Duration,
+        reason: &CloseReason,
+        uptime: Duration,
         now: Duration,
-        chance: u64,
+        jitter: u64,
     ) {
         let closed = self.closed;
         for (target, slot) in &mut self.slots {
@@ -244,13 +243,13 @@ impl Slots {
             if slot.open.len() == before {
                 continue;
             }
-            if lived >= LONGEST_PAUSE {
+            if uptime >= MAX_BACKOFF {
                 slot.failures = 0;
             } else if dialed == Some(target) {
-                slot.pause(ending.clone(), now, chance);
+                slot.back_off(reason.clone(), now, jitter);
             }
             if slot.open.is_empty() && !closed {
-                slot.went_down(target, ending);
+                slot.mark_down(target, reason);
             }
         }
         let addresses = &self.addresses;
@@ -261,13 +260,11 @@ impl Slots {
         });
     }
 
-    /// The address of a node.
     pub(crate) fn address(&self, node: NodeId) -> Option<&Arc<str>> {
         self.addresses.get(&node)
     }
 
-    /// Writes an address into the book. If that changes it: what was tried at the old one counts no
-    /// more, and the links that are being dialed there are returned, to be ended.
+    /// Sets a node's address. A change resets the backoff and returns the links being dialed, for the caller to close.
     pub(crate) fn set_address(&mut self, node: NodeId, address: &str) -> Vec<Arc<Link>> {
         if self.addresses.get(&node).is_some_and(|known| **known == *address) {
             return Vec::new();
@@ -283,7 +280,7 @@ impl Slots {
         dropped
     }
 
-    /// The nodes with an open link, one that is not for snapshots only.
+    /// The nodes with an open link other than a snapshot link.
     pub(crate) fn linked(&self) -> BTreeSet<NodeId> {
         let linked = self.slots.iter().filter(|(_, slot)| !slot.open.is_empty());
         linked
@@ -294,18 +291,13 @@ impl Slots {
             .collect()
     }
 
-    /// The open links to processes of another cluster, and to nodes that had none when they said who
-    /// they are: by now they may have another, and they do not know of this one.
-    pub(crate) fn foreign(&self, cluster: ClusterId) -> Vec<Arc<Link>> {
-        let open = self.slots.values().flat_map(|slot| &slot.open);
-        open.filter(|link| {
-            link.caller().is_some_and(|caller| match caller.cluster {
-                Some(theirs) => theirs != cluster,
-                None => caller.node.is_some(),
-            })
+    /// The open links to other clusters, and to nodes that had no cluster at the handshake. Those may have joined
+    /// another since, and have not seen this cluster's id.
+    pub(crate) fn links_outside_cluster(&self, cluster: ClusterId) -> Vec<Arc<Link>> {
+        self.open_matching(|caller| match caller.cluster {
+            Some(theirs) => theirs != cluster,
+            None => caller.node.is_some(),
         })
-        .cloned()
-        .collect()
     }
 
     /// Refuses all further calls; returns every link, to be ended.
@@ -332,8 +324,8 @@ mod tests {
         Link::new(1000, Activity::default())
     }
 
-    fn ending() -> Ending {
-        Ending::new(Kind::Unavailable, "refused")
+    fn close_reason() -> CloseReason {
+        CloseReason::new(Kind::Unavailable, "refused")
     }
 
     fn ms(ms: u64) -> Duration {
@@ -348,29 +340,29 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_dial_is_not_repeated_before_a_pause_that_doubles() {
+    fn failed_dials_back_off_exponentially() {
         let mut slots = Slots::default();
         let target = Target::Address("a:1".into());
         let mut now = ms(0);
-        for pause in [50, 100, 200, 400, 800, 1000, 1000] {
+        for backoff in [50, 100, 200, 400, 800, 1000, 1000] {
             let link = dial(&mut slots, &target, now);
-            slots.failed(&target, &link, &ending(), now, 0);
-            now += ms(pause - 1);
-            assert!(slots.route(&target, now, link_never).is_err(), "{pause}");
+            slots.failed(&target, &link, &close_reason(), now, 0);
+            now += ms(backoff - 1);
+            assert!(slots.route(&target, now, unexpected_dial).is_err(), "{backoff}");
             now += ms(1);
         }
         let link = dial(&mut slots, &target, now);
-        slots.failed(&target, &link, &ending(), now, 1023);
-        assert!(slots.route(&target, now + ms(700), link_never).is_err());
+        slots.failed(&target, &link, &close_reason(), now, 1023);
+        assert!(slots.route(&target, now + ms(700), unexpected_dial).is_err());
         dial(&mut slots, &target, now + ms(751));
     }
 
-    fn link_never() -> Arc<Link> {
+    fn unexpected_dial() -> Arc<Link> {
         panic!("nothing may be dialed")
     }
 
     #[test]
-    fn the_link_in_use_stays_in_use() {
+    fn first_open_link_is_used_until_it_is_lost() {
         let mut slots = Slots::default();
         slots.set_address(NODE, "a:1");
         let target = Target::Node(NODE);
@@ -380,10 +372,10 @@ mod tests {
         slots.opened(&accepted, &caller, None);
         slots.opened(&dialed, &caller, Some(&target));
         assert!(Arc::ptr_eq(slots.current(&target).unwrap(), &accepted));
-        slots.lost(&accepted, None, &ending(), ms(5000), ms(5000), 0);
+        slots.lost(&accepted, None, &close_reason(), ms(5000), ms(5000), 0);
         assert!(Arc::ptr_eq(slots.current(&target).unwrap(), &dialed));
         assert_eq!(slots.linked(), BTreeSet::from([NODE]));
-        slots.lost(&dialed, Some(&target), &ending(), ms(5000), ms(5000), 0);
+        slots.lost(&dialed, Some(&target), &close_reason(), ms(5000), ms(5000), 0);
         assert!(slots.current(&target).is_none());
         assert!(slots.linked().is_empty());
     }
@@ -403,7 +395,7 @@ mod tests {
                 assert!(slots.current(&targets[0]).is_some());
             }
             assert!(Arc::ptr_eq(slots.current(&targets[0]).unwrap(), &links[0]));
-            slots.lost(&links[0], Some(&targets[0]), &ending(), ms(5000), ms(5000), 0);
+            slots.lost(&links[0], Some(&targets[0]), &close_reason(), ms(5000), ms(5000), 0);
             assert!(slots.is_down(&targets[0]));
             assert!(Arc::ptr_eq(&slots.all_to(NODE)[0], &links[1]));
             assert_eq!(slots.close().len(), 1, "the other link is still owned");
@@ -411,22 +403,22 @@ mod tests {
     }
 
     #[test]
-    fn a_link_for_snapshots_is_apart() {
+    fn snapshot_link_is_tracked_separately() {
         let mut slots = Slots::default();
         slots.set_address(NODE, "a:1");
         let bulk = dial(&mut slots, &Target::Bulk(NODE), ms(0));
         let caller = Caller { node: Some(NODE), bulk: true, ..Caller::default() };
         slots.opened(&bulk, &caller, Some(&Target::Bulk(NODE)));
         assert!(slots.current(&Target::Node(NODE)).is_none());
-        assert!(slots.linked().is_empty(), "it is no sign of life");
-        let plain = dial(&mut slots, &Target::Node(NODE), ms(0));
-        slots.opened(&plain, &Caller { bulk: false, ..caller.clone() }, Some(&Target::Node(NODE)));
-        // One that the other side dialed serves as well as one of our own.
+        assert!(slots.linked().is_empty(), "a snapshot link does not count for liveness");
+        let main = dial(&mut slots, &Target::Node(NODE), ms(0));
+        slots.opened(&main, &Caller { bulk: false, ..caller.clone() }, Some(&Target::Node(NODE)));
+        // An accepted link can replace a dialed one.
         let accepted = link();
         slots.opened(&accepted, &caller, None);
-        slots.lost(&bulk, Some(&Target::Bulk(NODE)), &ending(), ms(5000), ms(5000), 0);
+        slots.lost(&bulk, Some(&Target::Bulk(NODE)), &close_reason(), ms(5000), ms(5000), 0);
         assert!(Arc::ptr_eq(slots.current(&Target::Bulk(NODE)).unwrap(), &accepted));
-        assert!(Arc::ptr_eq(slots.current(&Target::Node(NODE)).unwrap(), &plain));
+        assert!(Arc::ptr_eq(slots.current(&Target::Node(NODE)).unwrap(), &main));
     }
 
     #[test]
@@ -444,20 +436,20 @@ mod tests {
     fn a_link_that_is_lost_at_once_counts_as_a_failed_dial() {
         let mut slots = Slots::default();
         let target = Target::Address("a:1".into());
-        for (at, pause) in [(0, 50), (1000, 100)] {
+        for (at, backoff) in [(0, 50), (1000, 100)] {
             let link = dial(&mut slots, &target, ms(at));
             slots.opened(&link, &Caller::default(), Some(&target));
-            slots.lost(&link, Some(&target), &ending(), ms(5), ms(at), 0);
-            assert!(slots.route(&target, ms(at + pause - 1), link_never).is_err());
+            slots.lost(&link, Some(&target), &close_reason(), ms(5), ms(at), 0);
+            assert!(slots.route(&target, ms(at + backoff - 1), unexpected_dial).is_err());
         }
         let link = dial(&mut slots, &target, ms(2000));
         slots.opened(&link, &Caller::default(), Some(&target));
-        slots.lost(&link, Some(&target), &ending(), ms(1000), ms(3000), 0);
+        slots.lost(&link, Some(&target), &close_reason(), ms(1000), ms(3000), 0);
         dial(&mut slots, &target, ms(3000));
     }
 
     #[test]
-    fn a_new_address_wipes_out_what_was_tried_at_the_old_one() {
+    fn new_address_resets_the_backoff() {
         let mut slots = Slots::default();
         let target = Target::Node(NODE);
         assert_eq!(slots.route(&target, ms(0), link).err().unwrap().kind(), Kind::Unavailable);
@@ -466,9 +458,9 @@ mod tests {
         assert!(slots.set_address(NODE, "a:1").is_empty());
         assert!(Arc::ptr_eq(&slots.set_address(NODE, "a:2")[0], &first));
         let second = dial(&mut slots, &target, ms(0));
-        slots.failed(&target, &first, &ending(), ms(0), 0);
-        slots.failed(&target, &second, &ending(), ms(0), 0);
-        assert!(slots.route(&target, ms(1), link_never).is_err());
+        slots.failed(&target, &first, &close_reason(), ms(0), 0);
+        slots.failed(&target, &second, &close_reason(), ms(0), 0);
+        assert!(slots.route(&target, ms(1), unexpected_dial).is_err());
         slots.set_address(NODE, "a:3");
         dial(&mut slots, &target, ms(1));
     }
@@ -487,14 +479,14 @@ mod tests {
     }
 
     #[test]
-    fn idle_addresses_are_forgotten() {
+    fn idle_addresses_are_evicted() {
         let mut slots = Slots::default();
-        for at in 0..REMEMBERED * 2 {
+        for at in 0..EVICTION_THRESHOLD * 2 {
             let target = Target::Address(format!("a:{at}").into());
             let now = ms(at as u64 * 2000);
             let link = dial(&mut slots, &target, now);
-            slots.failed(&target, &link, &ending(), now, 0);
+            slots.failed(&target, &link, &close_reason(), now, 0);
         }
-        assert!(slots.slots.len() <= REMEMBERED);
+        assert!(slots.slots.len() <= EVICTION_THRESHOLD);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The files replace those in use only as a set that works: the key matches, the chain is valid under the CA bundle, and
 //! a node's certificate names its advertised host. They may therefore be replaced one by one, in any order.
-//! The revocation lists are no part of that set: they never delay it, and it never delays them.
+//! The revocation lists are reloaded independently of that set.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 
 use super::crl::Crl;
 use super::identities::Identities;
-use super::pem::{bad, certificates, invalid, read, separated};
+use super::pem::{certificates, invalid, invalid_because, read, separate_sections};
 use super::remembered::RememberedFile;
 use super::revocation::Revocations;
 use super::server_name;
 use super::verifier::{Verifier, expiry};
 use crate::types::access::Principal;
 use crate::types::config::TlsConfig;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 const POLL: Duration = Duration::from_secs(1);
 /// The longest time between two checks of an open connection, in case the wall clock is set.
@@ -36,14 +36,14 @@ const RECHECK_SECONDS: u64 = 600;
 pub struct Certificates {
     files: Files,
     current: watch::Sender<Current>,
-    reloading: Mutex<Reloading>,
+    reloading: Mutex<ReloadState>,
     rejection: watch::Sender<Option<String>>,
     /// False for a client whose certificate comes from a CA that only the nodes trust.
     check_own_chain: bool,
 }
 
-/// What one reload leaves for the next.
-struct Reloading {
+/// State kept between reloads.
+struct ReloadState {
     /// The contents of the CRL file when it was last usable.
     crl: Option<Vec<u8>>,
     /// Only a node with a data directory has one.
@@ -92,7 +92,7 @@ pub(super) struct Loaded {
     authorities: Vec<CertificateDer<'static>>,
 }
 
-/// What is in use.
+/// The certificates and revocation lists in use.
 #[derive(Clone)]
 pub(super) struct Current {
     pub(super) loaded: Arc<Loaded>,
@@ -160,15 +160,15 @@ impl Certificates {
             files,
             check_own_chain: current.identify(&current.loaded.chain).is_ok(),
             current: watch::Sender::new(current),
-            reloading: Mutex::new(Reloading { crl, remembered }),
+            reloading: Mutex::new(ReloadState { crl, remembered }),
             rejection: watch::Sender::new(None),
         };
-        let settled = this.save_and_check(&mut this.reloading.lock());
-        this.report(settled);
+        let checked = this.save_and_check(&mut this.reloading.lock());
+        this.report(checked);
         Ok(Arc::new(this))
     }
 
-    /// When the own chain and the first of the trusted CAs expire, in seconds since 1970.
+    /// When this process's chain and the first of the trusted CAs expire, in seconds since 1970.
     pub fn expiry(&self) -> (Option<u64>, Option<u64>) {
         let loaded = self.current().loaded;
         let earliest = |all: &[CertificateDer<'_>]| all.iter().filter_map(expiry).min();
@@ -185,7 +185,7 @@ impl Certificates {
         self.rejection.borrow().is_some()
     }
 
-    /// What is wrong with the files on disk, with the file and the remedy.
+    /// The problem with the files on disk, including the path and the remedy.
     pub fn rejection(&self) -> Option<String> {
         self.rejection.borrow().clone()
     }
@@ -277,18 +277,18 @@ impl Certificates {
             self.current.send_replace(new);
             tracing::info!("reloaded the TLS files");
         }
-        let settled = self.save_and_check(&mut state);
-        replaced.and(listed).and(settled)
+        let checked = self.save_and_check(&mut state);
+        replaced.and(listed).and(checked)
     }
 
-    /// Saves the lists in force, and finds what an operator must repair although it delays no file.
-    fn save_and_check(&self, state: &mut Reloading) -> Result<()> {
+    /// Saves the CRLs in force, and reports problems that need repair but do not block a reload.
+    fn save_and_check(&self, state: &mut ReloadState) -> Result<()> {
         let Current { loaded, revocations } = self.current();
         state.remembered.iter_mut().try_for_each(|file| file.save(&revocations.remembered))?;
         if let Some((cert_file, _)) = &self.files.own {
             revocations
                 .check(&loaded.chain)
-                .map_err(bad(cert_file, "peers refuse this certificate"))?;
+                .map_err(invalid_because(cert_file, "peers refuse this certificate"))?;
         }
         revocations.check_installed(&self.files.crl.path)
     }
@@ -298,10 +298,9 @@ impl Files {
     fn of(config: TlsConfig, host: Option<ServerName<'static>>) -> Result<Files> {
         let in_dir = |name| config.dir.as_ref().map(|dir| dir.join(name));
         let incomplete = |what| {
-            Error::new(
-                Kind::InvalidArgument,
-                format!("the TLS settings are incomplete; set tls_dir, or {what}"),
-            )
+            Error::invalid_argument(format!(
+                "the TLS settings are incomplete; set tls_dir, or {what}"
+            ))
         };
         let ca = config.ca.or(in_dir("ca.crt")).ok_or_else(|| incomplete("tls_ca"))?;
         let optional = host.is_none() && config.cert.is_none() && config.key.is_none();
@@ -319,7 +318,7 @@ impl Files {
         let server_name = config.server_name.map(ServerName::try_from);
         let server_name = server_name.transpose().map_err(|_| {
             let message = "tls_server_name must be a DNS name or an IP address, without a port";
-            Error::new(Kind::InvalidArgument, message)
+            Error::invalid_argument(message)
         })?;
         Ok(Files { ca, own, host, server_name, crl, identities })
     }
@@ -356,15 +355,15 @@ impl Files {
         authorities
             .iter()
             .try_for_each(|ca| roots.add(ca.clone()))
-            .map_err(bad(&self.ca, BAD_CA))?;
+            .map_err(invalid_because(&self.ca, BAD_CA))?;
         let roots = Arc::new(roots);
         let chains = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .map_err(bad(&self.ca, BAD_CA))?;
+            .map_err(invalid_because(&self.ca, BAD_CA))?;
         let verifier = Arc::new(Verifier { chains, identities });
         let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
             .build()
-            .map_err(bad(&self.ca, BAD_CA))?;
+            .map_err(invalid_because(&self.ca, BAD_CA))?;
         let unsupported = |error| Error::internal("TLS cannot be set up").because(error);
         let client = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
@@ -377,17 +376,17 @@ impl Files {
             Some((cert_file, key_file)) => {
                 chain = certificates(cert_file, cert_pem)?;
                 // Without the cause, which may quote the file.
-                let key = PrivateKeyDer::from_pem_slice(&separated(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
+                let key = PrivateKeyDer::from_pem_slice(&separate_sections(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
                 const BAD_PAIR: &str = "the certificate must be X.509 v3 and match its key (RSA of 2048 bits or more, P-256, P-384 or Ed25519)";
                 if let Some((host, (leaf, rest))) = self.host.as_ref().zip(chain.split_first()) {
                     let verify =
                         |name| servers.verify_server_cert(leaf, rest, name, &[], UnixTime::now());
                     let verified = verify(host)
                         .or_else(|error| self.server_name.as_ref().map_or(Err(error), verify));
-                    verified.map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host or tls_server_name; see `distkv certs node`"))?;
+                    verified.map_err(invalid_because(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host or tls_server_name; see `distkv certs node`"))?;
                     if verifier
                         .identify(&chain, &revocations)
-                        .map_err(bad(cert_file, "peers would refuse this node"))?
+                        .map_err(invalid_because(cert_file, "peers would refuse this node"))?
                         != Principal::Node
                     {
                         return Err(invalid(
@@ -401,7 +400,7 @@ impl Files {
                     let mut config = builder
                         .with_client_cert_verifier(verifier.clone())
                         .with_single_cert(chain.clone(), key.clone_key())
-                        .map_err(bad(cert_file, BAD_PAIR))?;
+                        .map_err(invalid_because(cert_file, BAD_PAIR))?;
                     config.alpn_protocols = vec![b"h2".to_vec()];
                     // A resumed session would keep a certificate that has been replaced.
                     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -409,7 +408,7 @@ impl Files {
                 }
                 client
                     .with_client_auth_cert(chain.clone(), key)
-                    .map_err(bad(cert_file, BAD_PAIR))?
+                    .map_err(invalid_because(cert_file, BAD_PAIR))?
             }
         };
         client.alpn_protocols = vec![b"h2".to_vec()];

@@ -84,19 +84,19 @@ fn point(uri: &str) -> CrlDistributionPoint {
 }
 
 /// The files of a node.
-struct Site {
+struct NodeFiles {
     dir: TempDir,
     config: TlsConfig,
 }
 
-impl Site {
-    fn new(ca: &Ca) -> Site {
+impl NodeFiles {
+    fn new(ca: &Ca) -> NodeFiles {
         let dir = tempfile::tempdir().unwrap();
-        let site = Site { config: TlsConfig::in_dir(dir.path()), dir };
-        fs::create_dir(site.path("data")).unwrap();
-        site.write("ca.crt", ca.pem());
-        site.issue(ca, NODE_SERIAL);
-        site
+        let files = NodeFiles { config: TlsConfig::in_dir(dir.path()), dir };
+        fs::create_dir(files.path("data")).unwrap();
+        files.write("ca.crt", ca.pem());
+        files.issue(ca, NODE_SERIAL);
+        files
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -143,28 +143,28 @@ fn failure(started: Result<Arc<Certificates>>) -> String {
 }
 
 #[test]
-fn a_restart_with_an_older_or_missing_list_revives_nothing() {
+fn restart_with_an_older_or_missing_crl_keeps_revocations() {
     let ca = Ca::new("ca");
     for stale in [None, Some(ca.list(1, &[1])), Some(ca.list(2, &[1, 3]))] {
         for at_start in [false, true] {
-            let site = Site::new(&ca);
-            let running = (!at_start).then(|| site.start().unwrap());
-            site.write("ca.crl", ca.list(2, &[1, 2]));
+            let files = NodeFiles::new(&ca);
+            let running = (!at_start).then(|| files.start().unwrap());
+            files.write("ca.crl", ca.list(2, &[1, 2]));
             match running {
                 Some(tls) => assert_eq!(poll(&tls), ""),
-                None => drop(site.start().unwrap()),
+                None => drop(files.start().unwrap()),
             }
             match &stale {
-                Some(list) => site.write("ca.crl", list),
-                None => site.remove("ca.crl"),
+                Some(list) => files.write("ca.crl", list),
+                None => files.remove("ca.crl"),
             }
             for _ in 0..2 {
-                let tls = site.start().unwrap();
+                let tls = files.start().unwrap();
                 assert!(revoked(&tls, &ca.user(2, &[])) && !revoked(&tls, &ca.user(4, &[])));
                 assert!(tls.rejection().unwrap().contains("missing or older"));
             }
-            let tls = site.start().unwrap();
-            site.write("ca.crl", ca.list(3, &[1, 2, 3]));
+            let tls = files.start().unwrap();
+            files.write("ca.crl", ca.list(3, &[1, 2, 3]));
             assert_eq!(poll(&tls), "");
         }
     }
@@ -173,52 +173,54 @@ fn a_restart_with_an_older_or_missing_list_revives_nothing() {
 #[test]
 fn the_entries_of_a_ca_that_lost_its_list_add_to_the_earlier_ones() {
     let ca = Ca::new("ca");
-    let (site, earlier) = (Site::new(&ca), ca.list(5, &[1]));
-    site.write("ca.crl", &earlier);
-    let tls = site.start().unwrap();
+    let (files, earlier) = (NodeFiles::new(&ca), ca.list(5, &[1]));
+    files.write("ca.crl", &earlier);
+    let tls = files.start().unwrap();
     for list in [ca.list_on(6, 1, &[2]), earlier] {
-        site.write("ca.crl", list);
+        files.write("ca.crl", list);
         assert!(poll(&tls).contains("lacks its entries"));
-        for tls in [&tls, &site.start().unwrap()] {
+        for tls in [&tls, &files.start().unwrap()] {
             assert!(revoked(tls, &ca.user(1, &[])) && revoked(tls, &ca.user(2, &[])));
         }
     }
-    site.write("ca.crl", ca.list(6, &[1, 2]));
+    files.write("ca.crl", ca.list(6, &[1, 2]));
     assert_eq!(poll(&tls), "");
 }
 
 #[test]
 fn a_higher_number_or_deleting_the_saved_file_withdraws_a_wrong_list() {
     let ca = Ca::new("ca");
-    let site = Site::new(&ca);
-    site.write("ca.crl", ca.list(7, &[1, 2]));
-    let tls = site.start().unwrap();
-    site.write("ca.crl", ca.list(8, &[1]));
+    let files = NodeFiles::new(&ca);
+    files.write("ca.crl", ca.list(7, &[1, 2]));
+    let tls = files.start().unwrap();
+    files.write("ca.crl", ca.list(8, &[1]));
     assert_eq!(poll(&tls), "");
-    assert!(!revoked(&tls, &ca.user(2, &[])) && !revoked(&site.start().unwrap(), &ca.user(2, &[])));
+    assert!(
+        !revoked(&tls, &ca.user(2, &[])) && !revoked(&files.start().unwrap(), &ca.user(2, &[]))
+    );
 
-    site.write("ca.crl", ca.list(1, &[]));
-    assert!(revoked(&site.start().unwrap(), &ca.user(1, &[])));
-    site.remove("data/saved");
-    let tls = site.start().unwrap();
+    files.write("ca.crl", ca.list(1, &[]));
+    assert!(revoked(&files.start().unwrap(), &ca.user(1, &[])));
+    files.remove("data/saved");
+    let tls = files.start().unwrap();
     assert!(!revoked(&tls, &ca.user(1, &[])) && !tls.reload_failed());
 }
 
 #[test]
 fn a_list_that_cannot_be_saved_applies_and_is_saved_later() {
     let ca = Ca::new("ca");
-    let site = Site::new(&ca);
-    fs::create_dir(site.path("data/saved.new")).unwrap();
-    site.write("ca.crl", ca.list(1, &[1]));
-    let tls = site.start().unwrap();
+    let files = NodeFiles::new(&ca);
+    fs::create_dir(files.path("data/saved.new")).unwrap();
+    files.write("ca.crl", ca.list(1, &[1]));
+    let tls = files.start().unwrap();
     assert!(poll(&tls).contains("cannot be saved") && revoked(&tls, &ca.user(1, &[])));
-    fs::remove_dir(site.path("data/saved.new")).unwrap();
+    fs::remove_dir(files.path("data/saved.new")).unwrap();
     assert_eq!(poll(&tls), "");
-    site.remove("ca.crl");
-    assert!(revoked(&site.start().unwrap(), &ca.user(1, &[])));
+    files.remove("ca.crl");
+    assert!(revoked(&files.start().unwrap(), &ca.user(1, &[])));
 
-    site.write("data/saved", "-----BEGIN X509 CRL-----\n");
-    assert!(failure(site.start()).contains("delete this file"));
+    files.write("data/saved", "-----BEGIN X509 CRL-----\n");
+    assert!(failure(files.start()).contains("delete this file"));
 }
 
 #[test]
@@ -234,11 +236,11 @@ fn a_revoked_intermediate_is_refused_wherever_it_is() {
         (&[&lower, &upper], &[&lower, &upper]),
     ];
     for (trusted, sent) in setups {
-        let site = Site::new(&root);
-        site.write("ca.crt", root.pem() + &String::from_iter(trusted.iter().map(|ca| ca.pem())));
-        let (tls, chain) = (site.start().unwrap(), lower.user(9, sent));
+        let files = NodeFiles::new(&root);
+        files.write("ca.crt", root.pem() + &String::from_iter(trusted.iter().map(|ca| ca.pem())));
+        let (tls, chain) = (files.start().unwrap(), lower.user(9, sent));
         assert!(!revoked(&tls, &chain));
-        site.write("ca.crl", root.list(1, &[2]));
+        files.write("ca.crl", root.list(1, &[2]));
         assert_eq!(poll(&tls), "");
         assert!(revoked(&tls, &chain) && !revoked(&tls, &other.user(2, &[&other])));
     }
@@ -248,83 +250,83 @@ fn a_revoked_intermediate_is_refused_wherever_it_is() {
 fn the_list_of_an_intermediate_applies_while_it_is_not_in_the_bundle() {
     let root = Ca::new("root");
     let issuing = root.intermediate("issuing", 2);
-    let (site, chain) = (Site::new(&root), issuing.user(1, &[&issuing]));
-    let tls = site.start().unwrap();
-    site.write("ca.crl", issuing.list(1, &[1]));
+    let (files, chain) = (NodeFiles::new(&root), issuing.user(1, &[&issuing]));
+    let tls = files.start().unwrap();
+    files.write("ca.crl", issuing.list(1, &[1]));
     assert!(poll(&tls).contains("not signed by a CA") && revoked(&tls, &chain));
-    assert!(failure(site.start()).contains("not signed by a CA"));
+    assert!(failure(files.start()).contains("not signed by a CA"));
 
-    site.write("ca.crt", root.pem() + &issuing.pem());
+    files.write("ca.crt", root.pem() + &issuing.pem());
     assert_eq!(poll(&tls), "");
-    site.write("ca.crt", root.pem());
-    site.remove("ca.crl");
+    files.write("ca.crt", root.pem());
+    files.remove("ca.crl");
     assert_eq!(poll(&tls), "");
-    assert!(revoked(&tls, &chain) && revoked(&site.start().unwrap(), &chain));
+    assert!(revoked(&tls, &chain) && revoked(&files.start().unwrap(), &chain));
 }
 
 #[test]
-fn an_error_in_another_file_delays_no_list() {
+fn error_in_another_file_does_not_delay_a_crl() {
     let ca = Ca::new("ca");
     for name in ["ca.crt", "tls.crt", "tls.key", "identities.json"] {
-        let site = Site::new(&ca);
-        let tls = site.start().unwrap();
-        site.write(name, "wrong");
-        site.write("ca.crl", ca.list(1, &[1]));
+        let files = NodeFiles::new(&ca);
+        let tls = files.start().unwrap();
+        files.write(name, "wrong");
+        files.write("ca.crl", ca.list(1, &[1]));
         assert!(poll(&tls).contains(name) && revoked(&tls, &ca.user(1, &[])));
-        site.remove(name);
-        site.write("ca.crl", ca.list(2, &[1, 2]));
+        files.remove(name);
+        files.write("ca.crl", ca.list(2, &[1, 2]));
         poll(&tls);
         assert!(revoked(&tls, &ca.user(2, &[])));
         let [saved, installed] =
-            ["data/saved", "ca.crl"].map(|it| fs::read(site.path(it)).unwrap());
+            ["data/saved", "ca.crl"].map(|it| fs::read(files.path(it)).unwrap());
         assert_eq!(saved, installed);
     }
 }
 
 #[test]
-fn a_list_with_the_own_certificate_applies() {
+fn crl_that_revokes_the_nodes_own_certificate_applies() {
     let ca = Ca::new("ca");
-    let site = Site::new(&ca);
-    let tls = site.start().unwrap();
+    let files = NodeFiles::new(&ca);
+    let tls = files.start().unwrap();
     let own = tls.current().loaded.chain.clone();
-    site.write("ca.crl", ca.list(1, &[1, NODE_SERIAL]));
+    files.write("ca.crl", ca.list(1, &[1, NODE_SERIAL]));
     assert!(poll(&tls).contains("peers refuse this certificate"));
     assert!(revoked(&tls, &own) && revoked(&tls, &ca.user(1, &[])));
-    assert!(failure(site.start()).contains("is revoked"));
-    site.issue(&ca, NODE_SERIAL + 1);
+    assert!(failure(files.start()).contains("is revoked"));
+    files.issue(&ca, NODE_SERIAL + 1);
     assert_eq!(poll(&tls), "");
 }
 
 #[test]
-fn no_state_of_the_list_prevents_replacing_a_ca() {
+fn ca_can_be_replaced_in_any_crl_state() {
     let old = Ca::new("ca");
     for (new, named) in ["ca", "new"].into_iter().flat_map(|it| [(it, false), (it, true)]) {
-        let (new, mut site) = (Ca::new(new), Site::new(&old));
-        site.config.crl = named.then(|| site.path("ca.crl"));
+        let (new, mut files) = (Ca::new(new), NodeFiles::new(&old));
+        files.config.crl = named.then(|| files.path("ca.crl"));
         let old_list = old.list(9, &[1, NODE_SERIAL + 1]);
-        site.write("ca.crl", &old_list);
-        let tls = site.start().unwrap();
-        site.write("ca.crt", old.pem() + &new.pem());
-        site.issue(&new, NODE_SERIAL + 1);
+        files.write("ca.crl", &old_list);
+        let tls = files.start().unwrap();
+        files.write("ca.crt", old.pem() + &new.pem());
+        files.issue(&new, NODE_SERIAL + 1);
         assert_eq!(poll(&tls), "");
         assert!(revoked(&tls, &old.user(1, &[])) && !revoked(&tls, &new.user(1, &[])));
 
-        site.write("ca.crt", new.pem());
+        files.write("ca.crt", new.pem());
         assert!(poll(&tls).contains("not signed by a CA"));
-        for tls in [&tls, &site.start().unwrap()] {
+        for tls in [&tls, &files.start().unwrap()] {
             assert!(tls.current().identify(&old.user(2, &[])).is_err());
             assert!(!revoked(tls, &new.user(1, &[])));
         }
-        let client = Certificates::read(site.config.clone(), None).unwrap();
+        let client = Certificates::read(files.config.clone(), None).unwrap();
         assert!(!revoked(&client, &new.user(1, &[])));
 
-        site.write("ca.crl", new.list(1, &[2]));
+        files.write("ca.crl", new.list(1, &[2]));
         assert_eq!(poll(&tls), "");
-        assert!(!site.start_in_memory().unwrap().reload_failed());
+        assert!(!files.start_in_memory().unwrap().reload_failed());
 
         // The old CA returns while the CRL file is malformed.
-        site.write("ca.crt", old.pem() + &new.pem());
-        site.write("ca.crl", "");
+        files.write("ca.crt", old.pem() + &new.pem());
+        files.write("ca.crl", "");
         assert!(poll(&tls).contains("complete CRLs"));
         for (ca, serial) in [(&old, 1), (&new, 2)] {
             assert!(revoked(&tls, &ca.user(serial, &[])));
@@ -337,15 +339,15 @@ fn no_state_of_the_list_prevents_replacing_a_ca() {
 #[ignore = "long: make test-full"]
 fn a_changed_byte_in_a_list_undoes_no_revocation() {
     let ca = Ca::new("ca");
-    let (site, list, chain) = (Site::new(&ca), ca.list(1, &[1]), ca.user(1, &[]));
-    site.write("ca.crl", &list);
-    let tls = site.start_in_memory().unwrap();
+    let (files, list, chain) = (NodeFiles::new(&ca), ca.list(1, &[1]), ca.user(1, &[]));
+    files.write("ca.crl", &list);
+    let tls = files.start_in_memory().unwrap();
     let der = CertificateRevocationListDer::from_pem_slice(list.as_bytes()).unwrap();
     for index in 0..der.len() {
         for mask in [0x01, 0x82] {
             let mut changed = der.to_vec();
             changed[index] ^= mask;
-            site.write("ca.crl", changed);
+            files.write("ca.crl", changed);
             poll(&tls);
             assert!(revoked(&tls, &chain), "byte {index}");
         }

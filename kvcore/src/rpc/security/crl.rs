@@ -14,7 +14,7 @@ use x509_parser::num_bigint::BigUint;
 use x509_parser::oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR;
 use x509_parser::parse_x509_crl;
 
-use super::pem::{invalid, separated};
+use super::pem::{invalid, separate_sections};
 use crate::types::Result;
 
 const MALFORMED: &str =
@@ -43,9 +43,10 @@ impl PartialEq for Crl {
 impl Crl {
     /// The lists in a file.
     pub(super) fn parse_all(path: &Path, contents: &[u8]) -> Result<Vec<Arc<Crl>>> {
-        let sections: Vec<_> = CertificateRevocationListDer::pem_slice_iter(&separated(contents))
-            .collect::<Result<_, _>>()
-            .map_err(|_| invalid(path, MALFORMED))?;
+        let sections: Vec<_> =
+            CertificateRevocationListDer::pem_slice_iter(&separate_sections(contents))
+                .collect::<Result<_, _>>()
+                .map_err(|_| invalid(path, MALFORMED))?;
         if sections.is_empty() {
             return Ok(vec![Crl::parse(path, contents)?]);
         }
@@ -79,7 +80,7 @@ impl Crl {
     }
 
     /// Whether the list has a certificate's issuer name and serial number. Another CA may have the same name.
-    pub(super) fn names(&self, certificate: &X509Certificate<'_>) -> bool {
+    pub(super) fn matches(&self, certificate: &X509Certificate<'_>) -> bool {
         certificate.issuer().as_raw() == self.issuer && self.serials.contains(&certificate.serial)
     }
 

@@ -22,7 +22,7 @@ pub struct HostKey(pub(crate) u128);
 pub type HostKeys = Arc<dyn Fn(Option<&str>) -> Option<HostKey> + Send + Sync>;
 
 /// The addresses of a connection's client and host.
-type Ends = (SocketAddr, SocketAddr);
+type Endpoints = (SocketAddr, SocketAddr);
 
 impl HostKey {
     pub(crate) fn generate() -> io::Result<HostKey> {
@@ -33,11 +33,11 @@ impl HostKey {
     pub(super) async fn connect(
         self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        ends: Ends,
+        endpoints: Endpoints,
     ) -> io::Result<()> {
         let nonce = random()?;
         stream.write_all(&[&[MARKER][..], &nonce.to_be_bytes()].concat()).await?;
-        let key = self.for_connection([nonce, stream.read_u128().await?], ends);
+        let key = self.for_connection([nonce, stream.read_u128().await?], endpoints);
         verify(stream, &key, b"host").await?;
         stream.write_all(hmac::sign(&key, b"client").as_ref()).await
     }
@@ -46,17 +46,17 @@ impl HostKey {
     pub(super) async fn accept(
         self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        ends: Ends,
+        endpoints: Endpoints,
     ) -> io::Result<()> {
         let (_marker, nonce) = (stream.read_u8().await?, random()?);
-        let key = self.for_connection([stream.read_u128().await?, nonce], ends);
+        let key = self.for_connection([stream.read_u128().await?, nonce], endpoints);
         stream
             .write_all(&[&nonce.to_be_bytes(), hmac::sign(&key, b"host").as_ref()].concat())
             .await?;
         verify(stream, &key, b"client").await
     }
 
-    fn for_connection(self, [first, second]: [u128; 2], (client, host): Ends) -> hmac::Key {
+    fn for_connection(self, [first, second]: [u128; 2], (client, host): Endpoints) -> hmac::Key {
         let [client, host] =
             [client, host].map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0.to_be_bytes());
@@ -90,15 +90,15 @@ fn random() -> io::Result<u128> {
 mod tests {
     use super::*;
 
-    fn ends(client_port: u16) -> Ends {
+    fn endpoints(client_port: u16) -> Endpoints {
         (([127, 0, 0, 1], client_port).into(), ([127, 0, 0, 1], 7400).into())
     }
 
     async fn exchange(key: u128, client_port: u16) -> (bool, bool) {
         let (mut client, mut host) = tokio::io::duplex(128);
         tokio::join!(
-            async move { HostKey(key).connect(&mut client, ends(client_port)).await.is_ok() },
-            async move { HostKey(1).accept(&mut host, ends(1)).await.is_ok() },
+            async move { HostKey(key).connect(&mut client, endpoints(client_port)).await.is_ok() },
+            async move { HostKey(1).accept(&mut host, endpoints(1)).await.is_ok() },
         )
     }
 
@@ -118,7 +118,7 @@ mod tests {
             client.read_exact(&mut answer).await.unwrap();
             client.write_all(&answer[16..]).await.unwrap();
         };
-        let (accepted, ()) = tokio::join!(HostKey(1).accept(&mut host, ends(1)), echo);
+        let (accepted, ()) = tokio::join!(HostKey(1).accept(&mut host, endpoints(1)), echo);
         assert_eq!(accepted.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use super::pem::{bad, invalid};
+use super::pem::{invalid, invalid_because};
 use crate::types::Result;
 use crate::types::access::check_name;
 
@@ -20,13 +20,14 @@ impl Identities {
         let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
         let problem = r#"the identities must be a JSON object in UTF-8, such as {"URI:spiffe://example.org/web": "web"}"#;
         let users: BTreeMap<String, String> =
-            serde_json::from_slice(json).map_err(bad(path, problem))?;
+            serde_json::from_slice(json).map_err(invalid_because(path, problem))?;
         for (name, user) in &users {
             if !matches!(name.split_once(':'), Some(("URI" | "DNS" | "email", _))) {
                 let error = invalid(path, "an identity must start with URI:, DNS: or email:");
                 return Err(error.with("identity", name.escape_debug()));
             }
-            check_name(user).map_err(bad(path, "an identity maps to an invalid user name"))?;
+            check_name(user)
+                .map_err(invalid_because(path, "an identity maps to an invalid user name"))?;
         }
         Ok(Identities(users))
     }

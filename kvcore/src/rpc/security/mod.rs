@@ -1,4 +1,4 @@
-//! Transport security: establishes who is on the other side of a connection. What they may do is decided by the node.
+//! Transport security: authenticates the peer of a connection. Authorization is left to the node.
 //!
 //! - `certificates` loads and reloads the PEM files; `verifier` checks a peer's chain against them.
 //! - `pem` reads the files, and `identities` maps SANs to users.
@@ -71,7 +71,7 @@ impl Security {
         self.tls.is_some() || self.same_user_only
     }
 
-    /// Identifies the client of an accepted connection. One that fails is served all the same, with refusals that say why.
+    /// Authenticates the client of an accepted connection. On failure it stays open, so that requests get the reason.
     pub(super) async fn accept(
         &self,
         mut stream: impl Stream,
@@ -158,9 +158,7 @@ impl Security {
         }
         Ok((Box::new(connect().await?), Remote { principal: Ok(Principal::Trusted), tls: None }))
     }
-}
 
-impl Security {
     async fn host_key(&self, address: Option<String>) -> Option<HostKey> {
         let (read, permit) = (self.host_keys.clone()?, self.lookup.clone().lock_owned().await);
         let reading = tokio::task::spawn_blocking(move || {
@@ -175,15 +173,20 @@ impl Security {
         &self,
         stream: &mut impl Stream,
         address: &str,
-        ends: (SocketAddr, SocketAddr),
+        endpoints: (SocketAddr, SocketAddr),
     ) -> io::Result<bool> {
         let Some(key) = self.host_key(Some(address.into())).await else { return Ok(false) };
-        key.connect(stream, ends).await.map(|()| true)
+        key.connect(stream, endpoints).await.map(|()| true)
     }
 
     /// Checks the owner of a plaintext server that has accepted the connection between these addresses.
-    pub(super) async fn check_server(&self, ends: Option<(SocketAddr, SocketAddr)>) -> Result<()> {
-        let Some((local, peer)) = ends.filter(|_| self.same_user_server) else { return Ok(()) };
+    pub(super) async fn check_server(
+        &self,
+        endpoints: Option<(SocketAddr, SocketAddr)>,
+    ) -> Result<()> {
+        let Some((local, peer)) = endpoints.filter(|_| self.same_user_server) else {
+            return Ok(());
+        };
         match os_user::is_same(self.lookup.clone(), local, peer).await {
             true => Ok(()),
             false => Err(Error::new(Kind::Unavailable, "another OS user listens at the address")),
@@ -202,9 +205,9 @@ impl Remote {
         self.tls.is_some()
     }
 
-    /// Who makes a request that has this `authorization` header.
+    /// The principal of a request with this `authorization` header.
     pub(super) fn principal(&self, authorization: Option<&[u8]>) -> Result<Principal> {
-        let principal = self.principal.as_ref().map_err(Error::again)?;
+        let principal = self.principal.as_ref().map_err(Error::duplicate)?;
         let Some(header) = authorization else { return Ok(principal.clone()) };
         if !self.is_encrypted() {
             // Other values are ignored here, since a proxy in front of a plaintext node may have its own.
@@ -239,7 +242,7 @@ impl Remote {
 fn server_name(address: &str) -> Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     ServerName::try_from(host.to_owned()).map_err(|_| {
-        Error::new(Kind::InvalidArgument, "TLS needs a valid host name or IP address")
+        Error::invalid_argument("TLS needs a valid host name or IP address")
             .with("address", address)
     })
 }

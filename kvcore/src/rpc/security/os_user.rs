@@ -1,4 +1,4 @@
-//! Finds the OS user of a local TCP client in the kernel's socket tables. Whatever cannot be found is refused.
+//! Finds the OS user of a local TCP client in the kernel's socket tables. An unlisted socket is refused.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

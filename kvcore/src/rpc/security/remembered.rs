@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::crl::Crl;
-use super::pem::{bad, invalid};
+use super::pem::{invalid, invalid_because};
 use crate::types::Result;
 use crate::types::os::replace_file;
 
@@ -23,7 +23,7 @@ impl RememberedFile {
         let saved = match fs::read(&path) {
             Ok(pem) => Crl::parse_all(&path, &pem).map_err(|_| invalid(&path, UNREADABLE))?,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(bad(&path, UNREADABLE)(error)),
+            Err(error) => return Err(invalid_because(&path, UNREADABLE)(error)),
         };
         Ok(RememberedFile { path, saved })
     }
@@ -34,7 +34,8 @@ impl RememberedFile {
             const UNSAVED: &str = "the revocation lists are in force but cannot be saved for a restart; \
                                    check the free space and the permissions of the data directory";
             let pem = String::from_iter(lists.iter().map(|list| list.pem()));
-            replace_file(&self.path, pem.as_bytes()).map_err(bad(&self.path, UNSAVED))?;
+            replace_file(&self.path, pem.as_bytes())
+                .map_err(invalid_because(&self.path, UNSAVED))?;
             self.saved = lists.to_vec();
         }
         Ok(())

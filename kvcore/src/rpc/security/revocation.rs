@@ -67,7 +67,7 @@ impl Revocations {
         while let Some(next) = cas.iter().find(|ca| {
             !revoked.iter().any(|known| is_same_ca(known, ca))
                 && cas.iter().filter(|it| is_same_ca(it, ca)).all(|it| {
-                    self.lists(it, cas) || revoked.iter().any(|issuer| has_issued(issuer, it))
+                    self.is_listed(it, cas) || revoked.iter().any(|issuer| has_issued(issuer, it))
                 })
         }) {
             revoked.push(next);
@@ -87,7 +87,7 @@ impl Revocations {
         let (mut known, revoked_cas) = (parse(&self.authorities), parse(&self.revoked_cas));
         known.extend(links.iter().cloned());
         for (depth, link) in links.iter().enumerate() {
-            let listed = self.lists(link, &known);
+            let listed = self.is_listed(link, &known);
             if listed && depth == 0 {
                 return Err(rejected("it is revoked, so issue a new one"));
             }
@@ -98,10 +98,10 @@ impl Revocations {
         Ok(())
     }
 
-    /// Whether a list of its issuer has this certificate. Without the issuer among `known`, the name has to do.
-    fn lists(&self, certificate: &X509Certificate<'_>, known: &[X509Certificate<'_>]) -> bool {
+    /// Whether a list of its issuer has this certificate. Without the issuer among `known`, only its name is matched.
+    fn is_listed(&self, certificate: &X509Certificate<'_>, known: &[X509Certificate<'_>]) -> bool {
         let all = self.installed.iter().chain(&self.remembered);
-        let lists = Vec::from_iter(all.filter(|list| list.names(certificate)));
+        let lists = Vec::from_iter(all.filter(|list| list.matches(certificate)));
         // A root's serial number may be that of a certificate which it has issued.
         if lists.is_empty() || has_issued(certificate, certificate) {
             return false;
@@ -110,11 +110,11 @@ impl Revocations {
         issuers.is_empty() || issuers.iter().any(|ca| lists.iter().any(|it| it.is_signed_by(ca)))
     }
 
-    /// Fails if the file has a list that no CA in the bundle has signed, other than those `excused`.
-    pub(super) fn check_signers(&self, path: &Path, excused: &[Arc<Crl>]) -> Result<()> {
+    /// Fails if the file has a list that no CA in the bundle has signed, other than those in `exempt`.
+    pub(super) fn check_signers(&self, path: &Path, exempt: &[Arc<Crl>]) -> Result<()> {
         let cas = parse(&self.authorities);
         let is_known =
-            |list: &Arc<Crl>| excused.contains(list) || cas.iter().any(|ca| list.is_signed_by(ca));
+            |list: &Arc<Crl>| exempt.contains(list) || cas.iter().any(|ca| list.is_signed_by(ca));
         if self.installed.iter().all(is_known) {
             return Ok(());
         }

@@ -2,15 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::limits;
 
-/// What a cluster is created with. Splits and a later change of the replication factor leave it as it is.
+/// The bootstrap configuration. Splits and later changes of the replication factor do not alter it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterConfig {
     /// Partitions: a power of two from 1 to 4096. Default: 8.
     pub partitions: u16,
-    /// Replicas of each partition, as far as there are nodes: 1 to 9. Default: 3.
+    /// Replicas of each partition, given enough nodes: 1 to 9. Default: 3.
     pub replication_factor: u8,
     /// Virtual nodes of a node of weight 1, on the ring: 1 to 4096. Default: 64.
     pub vnodes: u32,
@@ -29,7 +29,7 @@ impl ClusterConfig {
     /// Checks every field.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the field, its value and what it may be.
+    /// `InvalidArgument` naming the field, its value and its range.
     pub fn validate(&self) -> Result<()> {
         let partitions = self.partitions;
         if !partitions.is_power_of_two() || partitions > limits::PARTITIONS {
@@ -70,7 +70,7 @@ impl Founding {
     ///
     /// # Errors
     /// As [`ClusterConfig::validate`].
-    pub fn found(&self, durable: bool) -> Result<ClusterConfig> {
+    pub fn cluster_config(&self, durable: bool) -> Result<ClusterConfig> {
         let default = ClusterConfig::default();
         let config = ClusterConfig {
             partitions: self.partitions.unwrap_or(default.partitions),
@@ -85,25 +85,25 @@ impl Founding {
     /// Checks that the fields that are set match an existing cluster.
     ///
     /// # Errors
-    /// `InvalidArgument` naming what differs.
+    /// `InvalidArgument` naming the setting that differs.
     pub fn agrees_with(&self, durable: bool, cluster: &ClusterConfig) -> Result<()> {
-        differs("partitions", self.partitions, cluster.partitions)?;
-        differs("replication_factor", self.replication_factor, cluster.replication_factor)?;
-        differs("vnodes", self.vnodes, cluster.vnodes)?;
-        differs("durable", Some(durable), cluster.durable)
+        check_matches("partitions", self.partitions, cluster.partitions)?;
+        check_matches("replication_factor", self.replication_factor, cluster.replication_factor)?;
+        check_matches("vnodes", self.vnodes, cluster.vnodes)?;
+        check_matches("durable", Some(durable), cluster.durable)
     }
 }
 
-fn differs<T: PartialEq + std::fmt::Display>(
+fn check_matches<T: PartialEq + std::fmt::Display>(
     name: &'static str,
-    asked: Option<T>,
+    requested: Option<T>,
     cluster: T,
 ) -> Result<()> {
-    match asked {
-        Some(asked) if asked != cluster => {
-            Err(Error::new(Kind::InvalidArgument, "the setting differs from the cluster's at bootstrap; use the cluster's value or omit it")
+    match requested {
+        Some(requested) if requested != cluster => {
+            Err(Error::invalid_argument("the setting differs from the cluster's at bootstrap; use the cluster's value or omit it")
                 .with("setting", name)
-                .with("asked", asked)
+                .with("asked", requested)
                 .with("cluster", cluster))
         }
         _ => Ok(()),
@@ -115,7 +115,7 @@ pub(super) fn out_of_range(
     value: impl std::fmt::Display,
     allowed: String,
 ) -> Error {
-    Error::new(Kind::InvalidArgument, "setting out of range")
+    Error::invalid_argument("setting out of range")
         .with("setting", name)
         .with("value", value)
         .with("allowed", allowed)
@@ -124,6 +124,7 @@ pub(super) fn out_of_range(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
     fn the_default_is_valid_and_extremes_are_not() {
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joining_node_must_agree_with_what_it_names() {
+    fn explicit_settings_must_match_the_cluster() {
         let cluster = ClusterConfig::default();
         Founding::default().agrees_with(true, &cluster).unwrap();
         let other = Founding { partitions: Some(128), ..Founding::default() };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cluster::Founding;
 use super::storage::StorageConfig;
 use super::timers::Timers;
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::limits::Limits;
 
 /// A free loopback port.
@@ -38,7 +38,7 @@ pub struct NodeConfig {
     pub start_timeout: Duration,
     /// Limits. Default: the highest allowed.
     pub limits: Limits,
-    /// How much memory and disk the node takes. Default: see [`StorageConfig`].
+    /// Memory and disk limits. Default: see [`StorageConfig`].
     pub storage: StorageConfig,
     /// Timers. Default: see [`Timers`].
     pub timers: Timers,
@@ -71,9 +71,7 @@ impl NodeConfig {
     pub fn validate(&self) -> Result<()> {
         let listen = self.listen_address()?;
         if listen.ip().is_unspecified() && self.advertise.is_none() {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "the listen address is a wildcard; set advertise to an address that other nodes can reach",
+            return Err(Error::invalid_argument("the listen address is a wildcard; set advertise to an address that other nodes can reach",
             )
             .with("listen", &self.listen)
             .with("missing", "advertise"));
@@ -85,7 +83,7 @@ impl NodeConfig {
         self.timers.validate()?;
         self.limits.validate()?;
         self.storage.validate()?;
-        self.founding.found(self.data_dir.is_some())?;
+        self.founding.cluster_config(self.data_dir.is_some())?;
         Ok(())
     }
 
@@ -97,7 +95,7 @@ impl NodeConfig {
         listen_address("listen", &self.listen)
     }
 
-    /// The weight in thousandths, as the ring counts it.
+    /// The weight in thousandths, the unit of the ring.
     ///
     /// # Errors
     /// As [`weight_milli`].
@@ -112,7 +110,7 @@ impl NodeConfig {
 /// `InvalidArgument` unless it is 0.01 to 100.
 pub fn weight_milli(weight: f64) -> Result<u32> {
     if !(0.01..=100.0).contains(&weight) {
-        return Err(Error::new(Kind::InvalidArgument, "weight out of range")
+        return Err(Error::invalid_argument("weight out of range")
             .with("weight", weight)
             .with("allowed", "0.01 to 100"));
     }
@@ -124,7 +122,7 @@ pub(crate) fn listen_address(name: &str, address: &str) -> Result<SocketAddr> {
     let text = address.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
     let text = text.as_deref().unwrap_or(address);
     text.parse().map_err(|_| {
-        Error::new(Kind::InvalidArgument, "listen address does not parse")
+        Error::invalid_argument("listen address does not parse")
             .with(name, address)
             .with("expected", "IP:PORT")
     })
@@ -141,7 +139,7 @@ pub(crate) fn is_dns_name(address: &str) -> bool {
 /// `InvalidArgument` naming the address.
 pub fn check_address(address: &str) -> Result<()> {
     let bad = || {
-        Error::new(Kind::InvalidArgument, "address does not parse")
+        Error::invalid_argument("address does not parse")
             .with("address", address)
             .with("expected", "HOST:PORT")
     };
@@ -150,8 +148,8 @@ pub fn check_address(address: &str) -> Result<()> {
     }
     let (host, port) = address.rsplit_once(':').ok_or_else(bad)?;
     let port: u16 = port.parse().map_err(|_| bad())?;
-    let named = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
-    if port == 0 || host.is_empty() || !host.chars().all(named) {
+    let is_host_char = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
+    if port == 0 || host.is_empty() || !host.chars().all(is_host_char) {
         return Err(bad());
     }
     Ok(())
@@ -160,6 +158,7 @@ pub fn check_address(address: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
     fn addresses_are_host_and_port() {
@@ -174,16 +173,16 @@ mod tests {
     #[test]
     fn a_default_node_is_valid() {
         NodeConfig::default().validate().unwrap();
-        let heavy = NodeConfig { weight: f64::NAN, ..NodeConfig::default() };
-        assert_eq!(heavy.validate().unwrap_err().kind(), Kind::InvalidArgument);
-        let anywhere = NodeConfig { listen: "0.0.0.0:7400".into(), ..NodeConfig::default() };
-        assert_eq!(anywhere.validate().unwrap_err().kind(), Kind::InvalidArgument);
-        let told = NodeConfig { advertise: Some("db-1:7400".into()), ..anywhere };
-        told.validate().unwrap();
+        let bad_weight = NodeConfig { weight: f64::NAN, ..NodeConfig::default() };
+        assert_eq!(bad_weight.validate().unwrap_err().kind(), Kind::InvalidArgument);
+        let wildcard = NodeConfig { listen: "0.0.0.0:7400".into(), ..NodeConfig::default() };
+        assert_eq!(wildcard.validate().unwrap_err().kind(), Kind::InvalidArgument);
+        let advertised = NodeConfig { advertise: Some("db-1:7400".into()), ..wildcard };
+        advertised.validate().unwrap();
         let timers = Timers { heartbeat: Duration::MAX, ..Timers::default() };
-        let dead = NodeConfig { timers, ..NodeConfig::default() };
-        assert_eq!(dead.validate().unwrap_err().kind(), Kind::InvalidArgument);
-        let lost = NodeConfig { listen: "here".into(), ..NodeConfig::default() };
-        assert_eq!(lost.validate().unwrap_err().kind(), Kind::InvalidArgument);
+        let bad_timers = NodeConfig { timers, ..NodeConfig::default() };
+        assert_eq!(bad_timers.validate().unwrap_err().kind(), Kind::InvalidArgument);
+        let bad_listen = NodeConfig { listen: "here".into(), ..NodeConfig::default() };
+        assert_eq!(bad_listen.validate().unwrap_err().kind(), Kind::InvalidArgument);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::cluster::{ClusterConfig, out_of_range};
 use super::node::{DEFAULT_LISTEN, NodeConfig, is_dns_name, listen_address};
 use super::security::TlsConfig;
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::ids::ClusterId;
 use crate::types::level::{self, FeatureLevel};
 
@@ -37,12 +37,12 @@ pub struct NodeOptions {
     pub rebuild: bool,
     /// The background check of the stored data.
     pub scrub: ScrubConfig,
-    /// The disk ends with this instance: closing the node moves its replicas to other members, and it stores data only
+    /// The disk is lost with this instance: closing the node moves its replicas to other members, and it stores data only
     /// while the cluster needs it to. Default: false.
     pub ephemeral: bool,
     /// How long closing an ephemeral node may take to move its replicas, at most a day. Default: 25 s.
     pub drain_timeout: Option<Duration>,
-    /// The backups that the cluster takes by itself.
+    /// Scheduled backups.
     pub backup: BackupSchedule,
     /// `partitions="auto"`: unless `founding` has a count, a new cluster starts with one partition, which splits when that
     /// helps. An existing cluster keeps its partitions. `ephemeral` implies it. Default: false.
@@ -63,7 +63,7 @@ pub struct NodeOptions {
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The backups that a cluster takes by itself, one member at a time. Start from `default()`.
+/// Scheduled backups, each taken by one member. Start from `default()`.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct BackupSchedule {
@@ -114,7 +114,7 @@ impl NodeOptions {
         }
         if self.auto_partitions && self.founding.partitions.is_none() && !self.bootstraps_auto() {
             let cause = "partitions=auto needs feature level 13; omit feature_level or partitions";
-            return Err(Error::new(Kind::InvalidArgument, cause));
+            return Err(Error::invalid_argument(cause));
         }
         for (name, interval) in
             [("scrub_interval", self.scrub.interval), ("backup_interval", self.backup.interval)]
@@ -129,15 +129,15 @@ impl NodeOptions {
         }
         self.validate_backups()?;
         let named = self.join.iter().any(|address| is_dns_name(address));
-        let most = if named { u16::MAX.into() } else { self.join.len() + 1 };
+        let max = if named { u16::MAX.into() } else { self.join.len() + 1 };
         if let Some(nodes) =
-            self.bootstrap_expect.filter(|nodes| !(1..=most).contains(&usize::from(*nodes)))
+            self.bootstrap_expect.filter(|nodes| !(1..=max).contains(&usize::from(*nodes)))
         {
             return Err(out_of_range(
                 "bootstrap_expect",
                 nodes,
                 format!(
-                    "at least 1 and at most {most} (this node and those in join); list every expected node in join"
+                    "at least 1 and at most {max} (this node and those in join); list every expected node in join"
                 ),
             ));
         }
@@ -158,7 +158,7 @@ impl NodeOptions {
             }
             _ => return Ok(()),
         };
-        Err(Error::new(Kind::InvalidArgument, cause))
+        Err(Error::invalid_argument(cause))
     }
 
     /// Whether a cluster that this node creates has `partitions="auto"`.
@@ -170,7 +170,7 @@ impl NodeOptions {
 
     /// The configuration of a cluster that this node creates.
     pub(crate) fn new_cluster(&self) -> Result<ClusterConfig> {
-        let config = self.founding.found(self.data_dir.is_some())?;
+        let config = self.founding.cluster_config(self.data_dir.is_some())?;
         Ok(if self.bootstraps_auto() { ClusterConfig { partitions: 1, ..config } } else { config })
     }
 
@@ -179,7 +179,7 @@ impl NodeOptions {
         self.drain_timeout.unwrap_or(DRAIN_TIMEOUT)
     }
 
-    /// Whether the program has said how this node takes part in a cluster.
+    /// Whether any option for cluster networking was set explicitly.
     pub(crate) fn has_network_settings(&self) -> bool {
         self.listen_chosen
             || self.listen != DEFAULT_LISTEN

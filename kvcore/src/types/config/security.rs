@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 
 /// The PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -65,16 +65,14 @@ impl Credentials {
     pub(crate) fn validate(&self) -> Result<()> {
         let Some(token) = &self.token else { return Ok(()) };
         if !self.tls.is_enabled() {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "a token is only sent over TLS; set tls_ca or tls_dir",
             ));
         }
         if !(1..=256).contains(&token.trim().len())
             || !token.trim().bytes().all(|byte| byte.is_ascii_graphic())
         {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "the token is malformed; use the output of `distkv token create`",
             ));
         }

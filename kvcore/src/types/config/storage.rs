@@ -1,6 +1,6 @@
 //! A node's limits on memory, disk space and background I/O.
 
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 use crate::types::os::cgroup_memory;
 
 const KIB: u64 = 1024;
@@ -47,7 +47,7 @@ impl StorageConfig {
     /// Checks every field.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the field, its value and what it may be.
+    /// `InvalidArgument` naming the field, its value and its range.
     pub fn validate(&self) -> Result<()> {
         let all = [
             ("memory_limit", self.memory_limit, 16 * MIB, 1024 * GIB),
@@ -56,14 +56,14 @@ impl StorageConfig {
             ("compaction_rate", self.compaction_rate, MIB, 16 * GIB),
             ("disk_reserve", self.disk_reserve, MIB, 1024 * GIB),
         ];
-        for (name, value, least, most) in all {
-            let without = name == "disk_reserve" && value == 0;
-            if !without && (value < least || value > most) {
-                return Err(Error::new(Kind::InvalidArgument, "storage setting out of range")
+        for (name, value, min, max) in all {
+            let disabled = name == "disk_reserve" && value == 0;
+            if !disabled && (value < min || value > max) {
+                return Err(Error::invalid_argument("storage setting out of range")
                     .with("setting", name)
                     .with("value", value)
-                    .with("least", least)
-                    .with("most", most));
+                    .with("least", min)
+                    .with("most", max));
             }
         }
         Ok(())
@@ -89,6 +89,7 @@ impl StorageConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
     fn every_setting_has_its_range() {
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_budget_is_made_of_small_files() {
+    fn the_segment_size_scales_with_the_log_budget() {
         let small = StorageConfig { log_budget: 64 * MIB, ..StorageConfig::default() };
         assert_eq!(small.log_segment(), 4 * MIB);
         assert_eq!(StorageConfig::default().log_segment(), 16 * MIB);

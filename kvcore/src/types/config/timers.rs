@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 
 const MIN_HEARTBEAT: Duration = Duration::from_millis(10);
 const MIN_ELECTION: Duration = Duration::from_millis(100);
@@ -70,8 +70,7 @@ impl Timers {
             || self.heartbeat.saturating_mul(2) > self.election_min
             || self.election_min >= self.election_max
         {
-            return Err(Error::new(
-                Kind::InvalidArgument,
+            return Err(Error::invalid_argument(
                 "timers out of order: 2 heartbeats <= election_min < election_max",
             )
             .with("heartbeat_ms", self.heartbeat.as_millis())
@@ -89,6 +88,7 @@ fn out_of_range(setting: &'static str, value: Duration, allowed: String) -> Erro
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     fn timers(heartbeat: Option<u64>, election: Option<u64>) -> Result<[u128; 3]> {
         let ms = Duration::from_millis;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::error::{Error, Kind, Result};
+use crate::types::error::{Error, Result};
 
 const MIB: u64 = 1024 * 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -60,7 +60,7 @@ impl Tuning {
     /// Returns these settings with the update applied.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the setting, its value and what it may be.
+    /// `InvalidArgument` naming the setting, its value and its range.
     pub fn changed(&self, change: &Retune) -> Result<Tuning> {
         let tuning = Tuning {
             moves_per_node: change.moves_per_node.unwrap_or(self.moves_per_node),
@@ -75,40 +75,40 @@ impl Tuning {
             ("max_dead_milli", u64::from(tuning.max_dead_milli), 1, 1001),
             ("move_rate", tuning.move_rate, MIB, 4 * 1024 * MIB - 1),
         ];
-        for (name, value, least, most) in all {
-            let without = name == "move_rate" && value == 0;
-            if !without && !(least..=most).contains(&value) {
-                return Err(Error::new(Kind::InvalidArgument, "cluster setting out of range")
+        for (name, value, min, max) in all {
+            let disabled = name == "move_rate" && value == 0;
+            if !disabled && !(min..=max).contains(&value) {
+                return Err(Error::invalid_argument("cluster setting out of range")
                     .with("setting", name)
                     .with("value", value)
-                    .with("least", least)
-                    .with("most", most));
+                    .with("least", min)
+                    .with("most", max));
             }
         }
         Ok(tuning)
     }
 
-    /// How long a node may be silent before it counts as dead.
+    /// How long a node may be unreachable before it is marked dead.
     pub fn dead_node_timeout(&self) -> Duration {
         Duration::from_millis(self.dead_node_timeout_ms)
     }
 
-    /// For how long after its start a node may not, with others as new, become half of a group by balancing.
+    /// How long a node counts as newly started. Balancing never lets such nodes make up half of a group.
     pub(crate) fn probation(&self) -> Duration {
         self.dead_node_timeout().min(Duration::from_secs(15))
     }
 
-    /// Whether `silent` of `alive` members may be marked dead at once.
-    pub fn believes(&self, silent: usize, alive: usize) -> bool {
-        silent as u64 * 1000 < u64::from(self.max_dead_milli) * alive as u64
+    /// Whether `unreachable` of `alive` members may be marked dead at once.
+    pub fn may_mark_dead(&self, unreachable: usize, alive: usize) -> bool {
+        unreachable as u64 * 1000 < u64::from(self.max_dead_milli) * alive as u64
     }
 }
 
-/// Thousandths, which are a fraction where people read them.
+/// Serializes thousandths as a fraction in human-readable formats.
 mod thousandths {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    /// What is written where people read it; older versions wrote thousandths there.
+    /// The human-readable form. Older versions wrote thousandths.
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Written {
@@ -137,9 +137,10 @@ mod thousandths {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Kind;
 
     #[test]
-    fn people_read_a_fraction_and_older_versions_wrote_thousandths() {
+    fn json_has_a_fraction_and_accepts_legacy_thousandths() {
         let tuning = Tuning { max_dead_milli: 1001, ..Tuning::default() };
         let written = serde_json::to_string(&tuning).unwrap();
         assert!(written.contains("\"max_dead_fraction\":1.001"), "{written}");
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_named_stays_and_extremes_are_refused() {
+    fn unset_fields_are_kept_and_out_of_range_values_rejected() {
         let tuning = Tuning::default();
         assert_eq!(tuning.changed(&Retune::default()).unwrap(), tuning);
         let change = Retune { moves_per_node: Some(8), paused: Some(true), ..Retune::default() };
@@ -172,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_nodes_do_not_die_at_once() {
+    fn half_of_the_nodes_are_not_marked_dead_at_once() {
         let tuning = Tuning::default();
-        let believed = [(1, 3), (1, 4), (2, 5), (1, 2), (2, 4), (3, 5)];
-        let believed = believed.map(|(silent, alive)| tuning.believes(silent, alive));
-        assert_eq!(believed, [true, true, true, false, false, false]);
+        let allowed = [(1, 3), (1, 4), (2, 5), (1, 2), (2, 4), (3, 5)];
+        let allowed = allowed.map(|(unreachable, alive)| tuning.may_mark_dead(unreachable, alive));
+        assert_eq!(allowed, [true, true, true, false, false, false]);
         let eager = tuning.changed(&Retune { max_dead_milli: Some(1001), ..Retune::default() });
-        assert!(eager.unwrap().believes(5, 5));
+        assert!(eager.unwrap().may_mark_dead(5, 5));
     }
 }

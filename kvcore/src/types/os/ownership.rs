@@ -1,5 +1,5 @@
-//! Gives what root creates to the owner of the directory that holds it, so that a command run with `sudo` does not lock a
-//! service out of its files.
+//! Changes the owner of files that root creates to that of their directory, so that a command run with `sudo` does
+//! not lock a service out of its files.
 //!
 //! That owner can replace any entry at any time. So changes go through descriptors, never follow a symbolic or hard link,
 //! and skip files that were created before this process's first.
@@ -36,7 +36,7 @@ pub(crate) fn inherit_owner(path: &Path) {
     copy_owner(OsStr::new("."), path);
 }
 
-/// The same with the owner of another entry of the directory.
+/// Like [`inherit_owner`], with the owner of the sibling entry `from`.
 pub(super) fn copy_owner(from: &OsStr, path: &Path) {
     if rustix::process::geteuid().is_root()
         && let (Some(parent), Some(name)) = (path.parent(), path.file_name())

@@ -66,7 +66,7 @@ pub(crate) fn boot_time() -> Duration {
     Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec.try_into().unwrap_or(0))
 }
 
-/// Identifies the origin of [`boot_time`], where the system tells it.
+/// Identifies the origin of [`boot_time`], if available.
 pub(crate) fn boot_id() -> Option<u64> {
     calls::boot_id().map(|id| xxhash_rust::xxh3::xxh3_64(&id))
 }
@@ -96,7 +96,7 @@ pub(crate) fn host_name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Tells this machine from others. That is its name, except on macOS, where the name can change with the network.
+/// Identifies this machine by its host name, except on macOS, where the name can change with the network.
 pub(crate) fn machine_id() -> Vec<u8> {
     #[cfg(target_os = "macos")]
     if let Some(id) = super::apple::machine_id() {

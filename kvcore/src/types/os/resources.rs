@@ -25,7 +25,7 @@ pub(crate) fn cgroup_memory() -> Option<u64> {
     })
 }
 
-/// The idle time of all cores of the machine since boot, where the system tells it.
+/// The idle time of all cores of the machine since boot, if available.
 pub(crate) fn idle_time() -> Option<Duration> {
     let seconds =
         fs::read_to_string("/proc/uptime").ok()?.split_whitespace().nth(1)?.parse().ok()?;
@@ -33,7 +33,7 @@ pub(crate) fn idle_time() -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok().filter(|idle| !idle.is_zero())
 }
 
-/// How long a thread of this process has run or waited for a core, where the system tells it.
+/// How long a thread of this process has run or waited for a core, if available.
 pub(crate) fn runnable_time(thread: i32) -> Option<Duration> {
     let text = fs::read_to_string(format!("/proc/self/task/{thread}/schedstat")).ok()?;
     text.split_whitespace().take(2).map(|nanos| nanos.parse().ok().map(Duration::from_nanos)).sum()

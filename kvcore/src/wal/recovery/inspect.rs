@@ -6,36 +6,36 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::scan::{Found, OnDamage, Scanned, list, open_segments};
+use super::scan::{OnCorruption, OpenedSegment, Scanned, list, open_segments};
 use crate::types::{Error, Kind, Result};
 use crate::wal::disk::{Disk, RealDisk};
-use crate::wal::group::{Contents, Wanted};
+use crate::wal::group::{Contents, PlannedRead};
 use crate::wal::read::fetch;
 use crate::wal::record::{Position, Record, Tag};
 use crate::wal::segment::{Segments, parse_name};
 
-/// Entries are read in portions of about this many bytes.
-const PORTION_BYTES: usize = 1 << 20;
+/// Entries are read in chunks of about this many bytes.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// What is in a log's directory.
+/// The contents of a log directory.
 #[derive(Debug)]
 pub struct Inspection {
     /// The number of segments.
     pub segments: usize,
-    /// Their size together, in bytes.
+    /// Their total size.
     pub bytes: u64,
-    /// The number of files that wait to become segments.
+    /// The number of spare segment files.
     pub spares: usize,
-    /// Their size together, in bytes.
+    /// Their total size.
     pub spare_bytes: u64,
-    /// The number of batches that read well.
+    /// The number of valid batches.
     pub batches: u64,
     /// How the log ends.
     pub end: End,
-    /// What is wrong, in the order of the files: each names a file, and an offset where it has one, or a
-    /// group. A thousand at most. The log opens if there is nothing.
+    /// The corruption found: up to 1,000 problems, in file order. Each names a group, or a file and any known offset.
+    /// The log can be opened if there are none.
     pub damage: Vec<Error>,
-    /// The logs that hold something, in order; where there is damage, what could be read of them.
+    /// The non-empty logs, sorted. After corruption, only their readable parts.
     pub groups: Vec<GroupLog>,
     contents: Vec<(Tag, Contents)>,
     files: Segments,
@@ -46,18 +46,16 @@ pub struct Inspection {
 pub enum End {
     /// There is no batch, as in a log that was never written to.
     Empty,
-    /// With a stamp, which says that there was nothing more and that the batch before it was durable:
-    /// after a clean end, and after most crashes.
+    /// With an end marker, which proves that the last batch was durable: after a clean shutdown and most crashes.
     Stamped,
-    /// With a batch, or a segment that was begun and no more. If there was one more batch, and it was
-    /// damaged, it could not be told from a write that was torn by a crash, which nobody was told of.
+    /// With a batch or an empty segment. A further, corrupt batch would look like a torn, unacknowledged write.
     Open,
 }
 
-/// What is in the log of one group.
+/// A summary of one group's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupLog {
-    /// Whose log it is.
+    /// The group and replica that own the log.
     pub tag: Tag,
     /// The last position that was purged.
     pub purged: Option<Position>,
@@ -75,11 +73,11 @@ pub struct GroupLog {
     pub committed: Option<Bytes>,
 }
 
-/// Reads the log in `dir` without writing, creating or removing anything. Nobody may have it open.
+/// Reads the log in `dir` without modifying anything. The log must not be open.
 ///
 /// # Errors
-/// `NotFound` when there is no such directory, `Unsupported` when a newer version wrote the log, else
-/// what the file system says about the directory. Files that cannot be read are findings.
+/// `NotFound` or another I/O error for the directory; `Unsupported` for a newer format. Unreadable files are
+/// reported in the result.
 pub fn inspect(dir: &Path) -> Result<Inspection> {
     inspect_on(&RealDisk, dir)
 }
@@ -90,15 +88,15 @@ pub fn inspect(dir: &Path) -> Result<Inspection> {
 /// As [`inspect`].
 pub fn inspect_on(disk: &dyn Disk, dir: &Path) -> Result<Inspection> {
     let names = list(disk, dir)?;
-    let mut damage = OnDamage::Gather(Vec::new());
-    let found = open_segments(dir, &names, |path| disk.open_to_read(path), &mut damage)?;
-    let mut scanned = Scanned::read(&found, &mut damage)?;
+    let mut on_corruption = OnCorruption::Collect(Vec::new());
+    let found = open_segments(dir, &names, |path| disk.open_to_read(path), &mut on_corruption)?;
+    let mut scanned = Scanned::read(&found, &mut on_corruption)?;
     let mut contents = Vec::new();
     for (tag, replay) in scanned.replays.drain() {
         match replay.finish(tag) {
-            Ok(found) if found.is_blank() => {}
+            Ok(found) if found.is_empty() => {}
             Ok(found) => contents.push((tag, found)),
-            Err(error) => damage.report(error)?,
+            Err(error) => on_corruption.report(error)?,
         }
     }
     contents.sort_by_key(|(tag, _)| *tag);
@@ -110,7 +108,7 @@ pub fn inspect_on(disk: &dyn Disk, dir: &Path) -> Result<Inspection> {
                 spares += 1;
                 spare_bytes += bytes;
             }
-            Err(error) => damage.report(Error::from(error).with("file", path.display()))?,
+            Err(error) => on_corruption.report(Error::from(error).with("file", path.display()))?,
         }
     }
     let end = end(&found, &scanned);
@@ -124,14 +122,14 @@ pub fn inspect_on(disk: &dyn Disk, dir: &Path) -> Result<Inspection> {
         spare_bytes,
         batches: scanned.batches,
         end,
-        damage: damage.into_findings(),
+        damage: on_corruption.into_findings(),
         groups: contents.iter().map(|(tag, contents)| GroupLog::of(*tag, contents)).collect(),
         contents,
         files,
     })
 }
 
-fn end(found: &[Found], scanned: &Scanned) -> End {
+fn end(found: &[OpenedSegment], scanned: &Scanned) -> End {
     match scanned.last {
         Some(last) if last.records == 0 => End::Stamped,
         None if found.is_empty() => End::Empty,
@@ -148,7 +146,7 @@ impl GroupLog {
             first: contents.first(),
             last: state.last,
             entries: contents.count() as u64,
-            live_bytes: contents.share().bytes(),
+            live_bytes: contents.usage().bytes(),
             vote: state.vote,
             committed: state.committed,
         }
@@ -156,18 +154,17 @@ impl GroupLog {
 }
 
 impl Inspection {
-    /// Reads the entries of one group's log, in order. `visit` gets each, or in its place why it cannot be
-    /// read: `Corruption` naming the file and the offset, or what the file system says.
+    /// Visits one group's entries in order. An unreadable entry is passed as an I/O error, or as `Corruption` with its
+    /// file and offset.
     ///
     /// # Errors
-    /// `NotFound` when the log is not among [`Inspection::groups`]; the first error of `visit`, which ends
-    /// the reading.
+    /// `NotFound` when the log is not in [`Inspection::groups`]; the first error of `visit`, which stops the scan.
     pub fn for_each(
         &self,
         tag: Tag,
         mut visit: impl FnMut(Result<Record>) -> Result<()>,
     ) -> Result<()> {
-        let contents = self.contents.iter().find(|(held, _)| *held == tag);
+        let contents = self.contents.iter().find(|(candidate, _)| *candidate == tag);
         let Some((_, contents)) = contents else {
             return Err(Error::new(Kind::NotFound, "there is no log of this replica")
                 .with("group", tag.group)
@@ -176,23 +173,23 @@ impl Inspection {
         let Some(first) = contents.first() else { return Ok(()) };
         let mut next: Range<u64> = first.index..u64::MAX;
         loop {
-            let wanted = contents.plan(next.clone(), PORTION_BYTES);
-            let Some(last) = wanted.last() else { return Ok(()) };
+            let planned = contents.plan(next.clone(), CHUNK_BYTES);
+            let Some(last) = planned.last() else { return Ok(()) };
             next.start = last.position.index.saturating_add(1);
-            match fetch(&self.files, tag, &wanted) {
+            match fetch(&self.files, tag, &planned) {
                 Ok(records) => records.into_iter().try_for_each(|record| visit(Ok(record)))?,
-                Err(_) => self.visit_singly(tag, &wanted, &mut visit)?,
+                Err(_) => self.visit_individually(tag, &planned, &mut visit)?,
             }
         }
     }
 
-    fn visit_singly(
+    fn visit_individually(
         &self,
         tag: Tag,
-        wanted: &[Wanted],
+        planned: &[PlannedRead],
         visit: &mut impl FnMut(Result<Record>) -> Result<()>,
     ) -> Result<()> {
-        for one in wanted.chunks(1) {
+        for one in planned.chunks(1) {
             match fetch(&self.files, tag, one) {
                 Ok(records) => records.into_iter().try_for_each(|record| visit(Ok(record)))?,
                 Err(error) => visit(Err(error))?,

@@ -6,7 +6,7 @@
 //!
 //! A crashed process may have written the last batch without syncing it. That batch is readable but
 //! may exist only in the page cache, even marked clean after a failed sync. So it is rewritten and
-//! synced before anything depends on it. Directory entries are synced for the same reason. A stamp
+//! synced before anything depends on it. Directory entries are synced for the same reason. An end marker
 //! (an empty batch, see `writer`) is then appended unless the last batch is one, so that later
 //! corruption is detected even if nothing more is written.
 //!
@@ -21,8 +21,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-use self::scan::{Last, OnDamage, Scanned, list, open_segments};
-use super::batch::{ALIGNMENT, Batch, Label};
+use self::scan::{LastBatch, OnCorruption, Scanned, list, open_segments};
+use super::batch::{ALIGNMENT, Batch, Placement};
 use super::disk::Disk;
 use super::group::Contents;
 use super::maintenance::SPARES;
@@ -30,7 +30,6 @@ use super::record::Tag;
 use super::segment::{Segment, Spare, parse_name, spare_path};
 use crate::types::{Error, Result};
 
-/// What was found.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub groups: HashMap<Tag, Contents>,
@@ -41,11 +40,11 @@ pub(super) struct Recovered {
     pub next_sequence: u64,
 }
 
-/// Reads the log in `dir`, which is created when it is not there.
+/// Recovers the log in `dir`, creating the directory if needed.
 ///
 /// # Errors
 /// `Corruption`, naming the file and the offset; `Unsupported` when a newer version wrote the log;
-/// what the file system says.
+/// any I/O error.
 pub(super) fn recover(
     disk: &dyn Disk,
     dir: &Path,
@@ -54,11 +53,11 @@ pub(super) fn recover(
     let at_dir = |error: std::io::Error| Error::from(error).with("directory", dir.display());
     disk.create_dir(dir).map_err(at_dir)?;
     let names = list(disk, dir)?;
-    let mut strictly = OnDamage::Refuse;
-    let found = open_segments(dir, &names, |path| disk.open(path), &mut strictly)?;
-    let scanned = Scanned::read(&found, &mut strictly)?;
+    let mut on_corruption = OnCorruption::Fail;
+    let found = open_segments(dir, &names, |path| disk.open(path), &mut on_corruption)?;
+    let scanned = Scanned::read(&found, &mut on_corruption)?;
     if let (Some(found), Some(last)) = (found.last(), scanned.last) {
-        harden(&found.segment, last, scanned.next_sequence)?;
+        sync_tail(&found.segment, last, scanned.next_sequence)?;
     }
     let last_number = found.last().map_or(0, |found| found.segment.number);
     let spares = open_spares(disk, dir, &names, &spare_sizes, found.is_empty())?;
@@ -79,9 +78,8 @@ pub(super) fn recover(
     })
 }
 
-/// Writes the last batch once more and syncs, then stamps it. The stamp must not come first: it says that
-/// the batch before it is durable.
-fn harden(segment: &Segment, last: Last, next_sequence: u64) -> Result<()> {
+/// Rewrites and syncs the last batch. The end marker must follow the sync, since it asserts that the batch is durable.
+fn sync_tail(segment: &Segment, last: LastBatch, next_sequence: u64) -> Result<()> {
     let Segment { number, file, path, size, .. } = segment;
     let at_path = |error: std::io::Error| Error::from(error).with("file", path.display());
     let mut bytes = vec![0; last.length];
@@ -91,14 +89,14 @@ fn harden(segment: &Segment, last: Last, next_sequence: u64) -> Result<()> {
     let offset = last.offset + last.length.next_multiple_of(ALIGNMENT) as u64;
     if last.records > 0 && offset + ALIGNMENT as u64 <= *size {
         let (sequence, oldest) = (next_sequence, last.oldest);
-        let label = Label { sequence, oldest, segment: *number, offset };
-        file.write_all_at(Batch::new(0, Vec::new()).finish(label), offset).map_err(at_path)?;
+        let placement = Placement { sequence, oldest, segment: *number, offset };
+        file.write_all_at(Batch::new(0, Vec::new()).finish(placement), offset).map_err(at_path)?;
     }
     Ok(())
 }
 
-/// Takes the spares that can still be used, and removes the rest. Without a segment none can: what is
-/// in them might be taken for the first batches of a new log.
+/// Opens the usable spares and removes the rest. Without a segment none is usable, since its stale contents could
+/// be mistaken for the first batches of a new log.
 fn open_spares(
     disk: &dyn Disk,
     dir: &Path,

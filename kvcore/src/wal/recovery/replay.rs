@@ -9,38 +9,38 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::types::{Error, Kind, Result};
-use crate::wal::group::{Contents, Home, Mark, Marks, Place, Slot};
-use crate::wal::record::{Action, Damage, Frame, HEADER, Position, Tag};
+use crate::wal::group::{Contents, MetaRecord, MetaValues, Slot};
+use crate::wal::record::{Action, DecodeError, Extent, Frame, HEADER, Location, Position, Tag};
 
-/// What the records so far come to.
+/// The state after the records replayed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     purged: Option<Position>,
     last: Option<Position>,
     slots: BTreeMap<u64, Slot>,
-    marks: Marks,
-    homes: BTreeMap<Mark, Home>,
+    metadata: MetaValues,
+    extents: BTreeMap<MetaRecord, Extent>,
 }
 
 impl Replay {
-    /// Takes the next record, which lies there; whether the log is removed.
-    pub fn apply(&mut self, frame: &Frame<'_>, segment: u64, at: u32) -> Result<bool, Damage> {
+    /// Applies the record at offset `at` of `segment`. Returns whether it removes the log.
+    pub fn apply(&mut self, frame: &Frame<'_>, segment: u64, at: u32) -> Result<bool, DecodeError> {
         let length = (HEADER + frame.payload.len()) as u32;
-        let home = Home { place: Place::Stored { segment, at }, length };
+        let extent = Extent { location: Location::Stored { segment, at }, length };
         let Position { term, index } = frame.position;
         if index == u64::MAX && matches!(frame.action, Action::Entry | Action::Moved) {
-            return Err(Damage("log entry index exceeds the maximum"));
+            return Err(DecodeError("log entry index exceeds the maximum"));
         }
         match frame.action {
             Action::Entry => {
                 if self.last.is_some_and(|last| last.index >= index) {
-                    return Err(Damage("stored log entry is out of sequence"));
+                    return Err(DecodeError("stored log entry is out of sequence"));
                 }
-                self.slots.insert(index, Slot { term, home });
+                self.slots.insert(index, Slot { term, extent });
                 self.last = Some(frame.position);
             }
             Action::Moved => {
-                self.slots.insert(index, Slot { term, home });
+                self.slots.insert(index, Slot { term, extent });
                 if self.last.is_none_or(|last| last.index < index) {
                     self.last = Some(frame.position);
                 }
@@ -59,22 +59,22 @@ impl Replay {
                 if self.last.is_none_or(|last| last.index <= index) {
                     self.last = Some(frame.position);
                 }
-                self.homes.insert(Mark::Floor, home);
+                self.extents.insert(MetaRecord::Purged, extent);
             }
             Action::Vote => {
-                self.marks.vote = Some(Bytes::copy_from_slice(frame.payload));
-                self.homes.insert(Mark::Vote, home);
+                self.metadata.vote = Some(Bytes::copy_from_slice(frame.payload));
+                self.extents.insert(MetaRecord::Vote, extent);
             }
             Action::Commit => {
-                self.marks.committed = Some(Bytes::copy_from_slice(frame.payload));
-                self.homes.insert(Mark::Committed, home);
+                self.metadata.committed = Some(Bytes::copy_from_slice(frame.payload));
+                self.extents.insert(MetaRecord::Committed, extent);
             }
             Action::Remove => return Ok(true),
         }
         Ok(false)
     }
 
-    /// The log as it stands at the end.
+    /// The recovered log.
     ///
     /// # Errors
     /// `Corruption` when entries are missing: a segment that was needed is gone.
@@ -85,8 +85,8 @@ impl Replay {
                 .with("replica", tag.replica)
                 .with("index", index))
         };
-        let after_floor = self.purged.map(|purged| purged.index.saturating_add(1));
-        let begin = after_floor.or_else(|| self.slots.keys().next().copied()).unwrap_or_default();
+        let after_purged = self.purged.map(|purged| purged.index.saturating_add(1));
+        let begin = after_purged.or_else(|| self.slots.keys().next().copied()).unwrap_or_default();
         let mut slots = VecDeque::with_capacity(self.slots.len());
         for (index, slot) in self.slots {
             let expected = begin + slots.len() as u64;
@@ -102,6 +102,6 @@ impl Replay {
         if end != begin + slots.len() as u64 {
             return missing(begin + slots.len() as u64);
         }
-        Ok(Contents::recovered(self.purged, begin, slots, self.marks, self.homes))
+        Ok(Contents::recovered(self.purged, begin, slots, self.metadata, self.extents))
     }
 }

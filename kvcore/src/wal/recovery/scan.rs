@@ -11,36 +11,32 @@ use std::sync::Arc;
 
 use super::replay::Replay;
 use crate::types::{Error, Kind, Result};
-use crate::wal::batch::{ALIGNMENT, BATCH_HEADER, Summary};
+use crate::wal::batch::{ALIGNMENT, BATCH_HEADER, BatchHeader};
 use crate::wal::disk::{Disk, DiskFile};
 use crate::wal::record::{Frame, Tag};
 use crate::wal::segment::{DATA_START, Segment, SegmentHeader, parse_name, segment_path};
 
-/// Files are read in portions of at least this many bytes.
+/// Files are read in chunks of at least this many bytes.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// The most findings that are gathered.
-const MOST_GATHERED: usize = 1000;
+const MAX_REPORTED: usize = 1000;
 
-/// What is done about damage.
+/// How to handle corruption.
 #[derive(Debug)]
-pub(crate) enum OnDamage {
-    /// It ends the reading.
-    Refuse,
-    /// It is written down, and reading goes on behind it.
-    Gather(Vec<Error>),
+pub(crate) enum OnCorruption {
+    /// Stop with an error.
+    Fail,
+    /// Record the error and continue.
+    Collect(Vec<Error>),
 }
 
-impl OnDamage {
-    /// Something is wrong.
-    ///
-    /// # Errors
-    /// The same, when it is to end the reading.
+impl OnCorruption {
+    /// Returns or records the error, depending on the policy.
     pub fn report(&mut self, error: Error) -> Result<()> {
         match self {
-            OnDamage::Refuse => Err(error),
-            OnDamage::Gather(found) => {
-                if found.len() < MOST_GATHERED {
+            OnCorruption::Fail => Err(error),
+            OnCorruption::Collect(found) => {
+                if found.len() < MAX_REPORTED {
                     found.push(error);
                 }
                 Ok(())
@@ -48,26 +44,24 @@ impl OnDamage {
         }
     }
 
-    /// What was gathered.
     pub fn into_findings(self) -> Vec<Error> {
         match self {
-            OnDamage::Refuse => Vec::new(),
-            OnDamage::Gather(found) => found,
+            OnCorruption::Fail => Vec::new(),
+            OnCorruption::Collect(found) => found,
         }
     }
 }
 
-/// A segment that was found.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct OpenedSegment {
     pub segment: Arc<Segment>,
-    /// The batch that it says it begins with, when it says so.
+    /// The sequence number of its first batch, if known.
     first_sequence: Option<u64>,
 }
 
 /// The last batch of a log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Last {
+pub(crate) struct LastBatch {
     pub offset: u64,
     /// Its bytes without the padding.
     pub length: usize,
@@ -75,30 +69,29 @@ pub(crate) struct Last {
     pub oldest: u64,
 }
 
-/// What all batches together say.
+/// The result of replaying all batches.
 #[derive(Debug, Default)]
 pub(crate) struct Scanned {
     pub replays: HashMap<Tag, Replay>,
     pub batches: u64,
     /// The number that the next batch gets.
     pub next_sequence: u64,
-    /// The last batch, when it lies in the last segment.
-    pub last: Option<Last>,
-    /// Whose records make no sense any more, because of earlier damage.
+    /// The last batch, if it is in the last segment.
+    pub last: Option<LastBatch>,
+    /// Logs whose records are skipped because of earlier corruption.
     broken: Vec<Tag>,
 }
 
 /// Opens the segments among the files in `dir`, oldest first.
 ///
 /// # Errors
-/// `Corruption` and what the file system says, unless that is gathered; `Unsupported` when a newer version
-/// wrote the log.
+/// `Corruption` and I/O errors, unless they are collected; `Unsupported` for a newer format.
 pub(crate) fn open_segments(
     dir: &Path,
     names: &[String],
     open: impl Fn(&Path) -> std::io::Result<Arc<dyn DiskFile>>,
-    damage: &mut OnDamage,
-) -> Result<Vec<Found>> {
+    on_corruption: &mut OnCorruption,
+) -> Result<Vec<OpenedSegment>> {
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| parse_name(name, "log")).collect();
     numbers.sort_unstable();
     let mut found = Vec::with_capacity(numbers.len());
@@ -108,22 +101,22 @@ pub(crate) fn open_segments(
         let (file, size) = match opened {
             Ok(opened) => opened,
             Err(error) => {
-                damage.report(Error::from(error).with("file", path.display()))?;
+                on_corruption.report(Error::from(error).with("file", path.display()))?;
                 continue;
             }
         };
-        let segment = Arc::new(Segment { number, file, path, size, churn: 0 });
+        let segment = Arc::new(Segment { number, file, path, size, changed_bytes_at_start: 0 });
         let first_sequence = match first_sequence(&segment) {
             Ok(first) => Some(first),
             Err(error) if error.kind() == Kind::Unsupported => return Err(error),
             Err(error) => {
-                damage.report(error)?;
-                // Its first batch says so as well.
+                on_corruption.report(error)?;
+                // Fall back to the sequence number in the first batch.
                 let first = Reader::new(&segment).later_than(0).ok().flatten();
                 first.map(|(_, sequence)| sequence)
             }
         };
-        found.push(Found { segment, first_sequence });
+        found.push(OpenedSegment { segment, first_sequence });
     }
     Ok(found)
 }
@@ -140,11 +133,11 @@ fn first_sequence(segment: &Segment) -> Result<u64> {
 }
 
 impl Scanned {
-    /// Plays all batches back.
+    /// Replays all batches.
     ///
     /// # Errors
-    /// `Corruption`, unless that is gathered; what the file system says, likewise.
-    pub fn read(found: &[Found], damage: &mut OnDamage) -> Result<Scanned> {
+    /// `Corruption` and I/O errors, unless they are collected.
+    pub fn read(found: &[OpenedSegment], on_corruption: &mut OnCorruption) -> Result<Scanned> {
         let mut scanned = Scanned {
             next_sequence: found.iter().find_map(|found| found.first_sequence).unwrap_or(1),
             ..Scanned::default()
@@ -155,17 +148,17 @@ impl Scanned {
             rest = following;
             let end = following.first().map(|next| next.first_sequence);
             let mut reader = Reader::new(&next.segment);
-            if let Err(error) = scanned.read_segment(next, end, &mut reader, damage) {
-                damage.report(error)?;
+            if let Err(error) = scanned.read_segment(next, end, &mut reader, on_corruption) {
+                on_corruption.report(error)?;
             }
             scanned.last = reader.last;
             oldest = reader.last.map(|last| last.oldest).or(oldest);
         }
-        // The log knows itself which of its oldest segments were freed.
+        // The last batch records the oldest required segment.
         if let (Some(first), Some(oldest)) = (found.first(), oldest)
             && first.segment.number > oldest
         {
-            damage.report(
+            on_corruption.report(
                 Error::new(Kind::Corruption, "segments of the log are missing")
                     .with("first", first.segment.number)
                     .with("needed", oldest)
@@ -175,25 +168,24 @@ impl Scanned {
         Ok(scanned)
     }
 
-    /// Plays the batches of one segment back. `end` is there when another segment follows: the batch
-    /// that one begins with, if it says so.
+    /// Replays one segment. If another follows, `end` holds that segment's first sequence number, if known.
     fn read_segment(
         &mut self,
-        found: &Found,
+        found: &OpenedSegment,
         end: Option<Option<u64>>,
         reader: &mut Reader<'_>,
-        damage: &mut OnDamage,
+        on_corruption: &mut OnCorruption,
     ) -> Result<()> {
         let segment = &found.segment;
         if let Some(first) = found.first_sequence.filter(|first| *first != self.next_sequence) {
-            let what = "log segment starts with an unexpected batch number";
-            damage.report(lost(segment, 0, what))?;
+            let reason = "log segment starts with an unexpected batch number";
+            on_corruption.report(corruption(segment, 0, reason))?;
             self.next_sequence = first;
         }
         let end = end.map(|end| end.unwrap_or(u64::MAX));
         while end.is_none_or(|end| self.next_sequence < end) {
             let expected = self.next_sequence;
-            if self.read_batch(reader, damage)? {
+            if self.read_batch(reader, on_corruption)? {
                 self.next_sequence += 1;
                 continue;
             }
@@ -201,8 +193,8 @@ impl Scanned {
             if later.is_none() && end.is_none_or(|end| end == u64::MAX) {
                 return Ok(());
             }
-            let what = "log batch is corrupt or missing";
-            damage.report(lost(segment, reader.offset, what))?;
+            let reason = "log batch is corrupt or missing";
+            on_corruption.report(corruption(segment, reader.offset, reason))?;
             match later {
                 Some((offset, sequence)) if end.is_none_or(|end| sequence < end) => {
                     reader.offset = offset;
@@ -214,59 +206,63 @@ impl Scanned {
         Ok(())
     }
 
-    /// Plays the next batch back if it is there and has the expected number.
-    fn read_batch(&mut self, reader: &mut Reader<'_>, damage: &mut OnDamage) -> Result<bool> {
+    /// Replays the next batch if it is valid and has the expected number.
+    fn read_batch(
+        &mut self,
+        reader: &mut Reader<'_>,
+        on_corruption: &mut OnCorruption,
+    ) -> Result<bool> {
         let (segment, offset) = (reader.segment, reader.offset);
-        let Some((summary, mut records)) = reader.next(self.next_sequence)? else {
+        let Some((batch_header, mut records)) = reader.next(self.next_sequence)? else {
             return Ok(false);
         };
-        for _ in 0..summary.records {
-            let at = offset + (summary.bytes() - records.len()) as u64;
+        for _ in 0..batch_header.records {
+            let at = offset + (batch_header.bytes() - records.len()) as u64;
             match Frame::decode(records) {
                 Ok((frame, rest)) => {
                     records = rest;
-                    if let Err(what) = self.play(&frame, segment.number, at as u32) {
-                        damage.report(
-                            lost(segment, at, what)
+                    if let Err(reason) = self.replay(&frame, segment.number, at as u32) {
+                        on_corruption.report(
+                            corruption(segment, at, reason)
                                 .with("group", frame.tag.group)
                                 .with("replica", frame.tag.replica)
                                 .with("index", frame.position.index),
                         )?;
                     }
                 }
-                Err(what) => {
-                    damage.report(lost(segment, at, what.0))?;
+                Err(reason) => {
+                    on_corruption.report(corruption(segment, at, reason.0))?;
                     break;
                 }
             }
         }
-        let whole = records.is_empty();
+        let consumed = records.is_empty();
         self.batches += 1;
-        reader.pass(&summary);
-        if !whole {
-            damage.report(lost(segment, offset, "log batch has trailing bytes"))?;
+        reader.advance(&batch_header);
+        if !consumed {
+            on_corruption.report(corruption(segment, offset, "log batch has trailing bytes"))?;
         }
         Ok(true)
     }
 
-    fn play(&mut self, frame: &Frame<'_>, segment: u64, at: u32) -> Result<(), &'static str> {
+    fn replay(&mut self, frame: &Frame<'_>, segment: u64, at: u32) -> Result<(), &'static str> {
         if self.broken.contains(&frame.tag) {
             return Ok(());
         }
         match self.replays.entry(frame.tag).or_default().apply(frame, segment, at) {
             Ok(false) => {}
             Ok(true) => drop(self.replays.remove(&frame.tag)),
-            Err(what) => {
+            Err(reason) => {
                 self.broken.push(frame.tag);
-                return Err(what.0);
+                return Err(reason.0);
             }
         }
         Ok(())
     }
 }
 
-fn lost(segment: &Segment, offset: u64, what: &str) -> Error {
-    Error::new(Kind::Corruption, what).with("file", segment.path.display()).with("offset", offset)
+fn corruption(segment: &Segment, offset: u64, reason: &str) -> Error {
+    Error::new(Kind::Corruption, reason).with("file", segment.path.display()).with("offset", offset)
 }
 
 /// Reads one segment, batch by batch.
@@ -275,8 +271,8 @@ struct Reader<'a> {
     window: Window<'a>,
     /// Where the next batch begins.
     offset: u64,
-    /// The last good one.
-    last: Option<Last>,
+    /// The last valid batch.
+    last: Option<LastBatch>,
 }
 
 impl<'a> Reader<'a> {
@@ -285,20 +281,20 @@ impl<'a> Reader<'a> {
         Reader { segment, window, offset: DATA_START, last: None }
     }
 
-    /// The next batch and its records, if it is there and has that number.
-    fn next(&mut self, expected: u64) -> Result<Option<(Summary, &[u8])>> {
+    /// The next batch and its records, if it is valid and has the expected number.
+    fn next(&mut self, expected: u64) -> Result<Option<(BatchHeader, &[u8])>> {
         let (number, offset) = (self.segment.number, self.offset);
-        let Some(summary) = self.window.summary(offset)? else { return Ok(None) };
-        if summary.sequence != expected {
+        let Some(batch_header) = self.window.batch_header(offset)? else { return Ok(None) };
+        if batch_header.sequence != expected {
             return Ok(None);
         }
-        let Some(bytes) = self.window.get(offset, summary.bytes())? else { return Ok(None) };
-        Ok(summary.verify(bytes, number, offset).ok().map(|records| (summary, records)))
+        let Some(bytes) = self.window.get(offset, batch_header.bytes())? else { return Ok(None) };
+        Ok(batch_header.verify(bytes, number, offset).ok().map(|records| (batch_header, records)))
     }
 
-    /// Goes on behind the next batch, which is good.
-    fn pass(&mut self, batch: &Summary) {
-        self.last = Some(Last {
+    /// Advances past a valid batch.
+    fn advance(&mut self, batch: &BatchHeader) {
+        self.last = Some(LastBatch {
             offset: self.offset,
             length: batch.bytes(),
             records: batch.records,
@@ -307,16 +303,16 @@ impl<'a> Reader<'a> {
         self.offset += batch.bytes().next_multiple_of(ALIGNMENT) as u64;
     }
 
-    /// The next good batch with a higher number than `expected`: its offset and number.
+    /// The next valid batch with a higher number than `expected`: its offset and number.
     fn later_than(&mut self, expected: u64) -> Result<Option<(u64, u64)>> {
         let mut offset = self.offset;
         while offset < self.segment.size {
-            if let Some(summary) = self.window.summary(offset)?
-                && summary.sequence > expected
-                && let Some(bytes) = self.window.get(offset, summary.bytes())?
-                && summary.verify(bytes, self.segment.number, offset).is_ok()
+            if let Some(batch_header) = self.window.batch_header(offset)?
+                && batch_header.sequence > expected
+                && let Some(bytes) = self.window.get(offset, batch_header.bytes())?
+                && batch_header.verify(bytes, self.segment.number, offset).is_ok()
             {
-                return Ok(Some((offset, summary.sequence)));
+                return Ok(Some((offset, batch_header.sequence)));
             }
             offset += ALIGNMENT as u64;
         }
@@ -332,15 +328,15 @@ struct Window<'a> {
 }
 
 impl Window<'_> {
-    /// That part of the file, if the file is long enough.
+    /// The requested bytes, if the file is long enough.
     fn get(&mut self, offset: u64, length: usize) -> Result<Option<&[u8]>> {
         let Segment { file, path, size, .. } = self.segment;
         if offset.saturating_add(length as u64) > *size {
             return Ok(None);
         }
-        let held =
+        let buffered =
             offset >= self.start && offset + length as u64 <= self.start + self.bytes.len() as u64;
-        if !held {
+        if !buffered {
             let wanted = (length.max(WINDOW_BYTES) as u64).min(size - offset);
             self.bytes.resize(wanted as usize, 0);
             self.start = offset;
@@ -353,17 +349,17 @@ impl Window<'_> {
         Ok(self.bytes.get(from..from + length))
     }
 
-    /// What looks like the header of a batch there.
-    fn summary(&mut self, offset: u64) -> Result<Option<Summary>> {
+    /// The unverified batch header at `offset`, if any.
+    fn batch_header(&mut self, offset: u64) -> Result<Option<BatchHeader>> {
         let header = self.get(offset, BATCH_HEADER)?;
-        Ok(header.and_then(|header| Summary::decode(header.first_chunk()?)))
+        Ok(header.and_then(|header| BatchHeader::decode(header.first_chunk()?)))
     }
 }
 
 /// The names of the files in `dir`.
 ///
 /// # Errors
-/// What the file system says; `NotFound` when there is no such directory.
+/// `NotFound` when the directory is missing, or any other I/O error.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
     disk.list(dir).map_err(|error| {
         let missing = error.kind() == std::io::ErrorKind::NotFound;

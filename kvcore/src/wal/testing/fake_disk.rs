@@ -12,10 +12,9 @@ use parking_lot::{Condvar, Mutex};
 use crate::wal::batch::ALIGNMENT;
 use crate::wal::disk::{Disk, DiskFile};
 
-/// How long a test waits for anything.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Something that happened, in order.
+/// An entry of the journal.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Event {
     Create(PathBuf, usize),
@@ -29,13 +28,12 @@ pub(crate) enum Event {
         size: u64,
     },
     Sync(usize),
-    /// What was not synced is no longer to be written, although it can be read as long as the power is
-    /// on: that is what Linux does.
+    /// As on Linux, the unsynced data stays readable until power loss, but is never written back.
     FailedSync(usize),
     Rename(PathBuf, PathBuf),
     Remove(PathBuf),
     SyncDir,
-    /// The test's own.
+    /// An annotation by the test.
     Note(u64),
 }
 
@@ -49,25 +47,27 @@ struct State {
     inodes: Vec<Vec<u8>>,
     names: BTreeMap<PathBuf, usize>,
     journal: Vec<Event>,
-    held: bool,
+    syncs_paused: bool,
     syncing: usize,
     fail_sync: Option<io::ErrorKind>,
     fail_write: Option<io::ErrorKind>,
     fail_sync_dir: Option<io::ErrorKind>,
     fail_rename: Option<io::ErrorKind>,
-    /// Renames that failed.
-    unnamed: usize,
-    /// The bytes that all files together may have.
+    failed_renames: usize,
+    /// The limit on the total size of all files.
     capacity: Option<u64>,
 }
 
 impl State {
-    /// Lets a file grow to that size, if there is room.
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|at| self.inodes[*at].len() as u64).sum()
+    }
+
+    /// Extends a file to `size`, within the capacity.
     fn grow(&mut self, inode: usize, size: u64) -> io::Result<()> {
         let length = self.inodes[inode].len() as u64;
-        let used: u64 = self.names.values().map(|at| self.inodes[*at].len() as u64).sum();
         let more = size.saturating_sub(length);
-        if more > 0 && self.capacity.is_some_and(|capacity| used + more > capacity) {
+        if more > 0 && self.capacity.is_some_and(|capacity| self.used_bytes() + more > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.inodes[inode].resize(length.max(size) as usize, 0);
@@ -76,26 +76,29 @@ impl State {
 }
 
 impl FakeDisk {
+    fn from_state(state: State) -> FakeDisk {
+        FakeDisk { shared: Arc::new((Mutex::new(state), Condvar::new())) }
+    }
+
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
         self.shared.0.lock()
     }
 
-    /// Syncs of files wait from now on.
-    pub fn hold(&self) {
-        self.state().held = true;
+    /// Blocks file syncs until `resume_syncs`.
+    pub fn pause_syncs(&self) {
+        self.state().syncs_paused = true;
     }
 
-    /// Syncs go on.
-    pub fn release(&self) {
-        self.state().held = false;
+    pub fn resume_syncs(&self) {
+        self.state().syncs_paused = false;
         self.shared.1.notify_all();
     }
 
-    /// Waits until a sync is held back.
+    /// Waits until a sync is blocked.
     pub fn wait_for_sync(&self) {
         let mut state = self.state();
         while state.syncing == 0 {
-            assert!(!self.shared.1.wait_for(&mut state, PATIENCE).timed_out(), "nobody syncs");
+            assert!(!self.shared.1.wait_for(&mut state, TIMEOUT).timed_out(), "no sync began");
         }
     }
 
@@ -107,41 +110,34 @@ impl FakeDisk {
         self.state().fail_write = Some(kind);
     }
 
-    /// Makes syncs of directories fail.
     pub fn fail_dir_syncs(&self, kind: io::ErrorKind) {
         self.state().fail_sync_dir = Some(kind);
     }
 
-    /// Makes renames fail.
     pub fn fail_renames(&self, kind: io::ErrorKind) {
         self.state().fail_rename = Some(kind);
     }
 
-    /// How many renames have failed.
-    pub fn unnamed(&self) -> usize {
-        self.state().unnamed
+    pub fn failed_renames(&self) -> usize {
+        self.state().failed_renames
     }
 
-    /// Nothing fails any more.
-    pub fn heal(&self) {
+    pub fn clear_faults(&self) {
         let mut state = self.state();
         (state.fail_sync, state.fail_write) = (None, None);
         (state.fail_sync_dir, state.fail_rename) = (None, None);
     }
 
-    /// Gives the disk room for so many bytes more than there are now.
-    pub fn leave_room(&self, bytes: u64) {
+    pub fn set_free_space(&self, bytes: u64) {
         let mut state = self.state();
-        let used: u64 = state.names.values().map(|at| state.inodes[*at].len() as u64).sum();
-        state.capacity = Some(used + bytes);
+        state.capacity = Some(state.used_bytes() + bytes);
     }
 
-    /// Gives the disk all the room it wants.
-    pub fn give_room(&self) {
+    pub fn remove_space_limit(&self) {
         self.state().capacity = None;
     }
 
-    /// Flips a bit of those bytes, wherever they stand.
+    /// Flips a bit in every occurrence of `bytes`.
     pub fn flip(&self, bytes: &[u8]) {
         let mut state = self.state();
         for inode in &mut state.inodes {
@@ -173,57 +169,49 @@ impl FakeDisk {
 
     /// A disk with these files, all durable.
     pub fn with(files: BTreeMap<PathBuf, Vec<u8>>) -> FakeDisk {
-        let disk = FakeDisk::default();
-        {
-            let mut state = disk.state();
-            for (path, bytes) in files {
-                let inode = state.inodes.len();
-                state.journal.push(Event::Create(path.clone(), inode));
-                state.journal.push(Event::Write { inode, offset: 0, bytes: bytes.clone() });
-                state.journal.push(Event::Sync(inode));
-                state.inodes.push(bytes);
-                state.names.insert(path, inode);
-            }
-            state.journal.push(Event::SyncDir);
+        let mut state = State::default();
+        for (path, bytes) in files {
+            let inode = state.inodes.len();
+            state.journal.push(Event::Create(path.clone(), inode));
+            state.journal.push(Event::Write { inode, offset: 0, bytes: bytes.clone() });
+            state.journal.push(Event::Sync(inode));
+            state.inodes.push(bytes);
+            state.names.insert(path, inode);
         }
-        disk
+        state.journal.push(Event::SyncDir);
+        FakeDisk::from_state(state)
     }
 
-    /// A disk as the next process finds it when all of `journal` happened, and the one that did it was
-    /// killed: everything can be read, but not all of it is durable.
+    /// The disk after a process is killed at the end of `journal`: all writes are readable, but not all are durable.
     pub fn after_kill(journal: &[Event]) -> FakeDisk {
-        let disk = FakeDisk::default();
-        {
-            let mut state = disk.state();
-            for event in journal {
-                match event {
-                    Event::Create(_, inode) => {
-                        assert_eq!(*inode, state.inodes.len());
-                        state.inodes.push(Vec::new());
-                    }
-                    Event::Write { inode, offset, bytes } => {
-                        put(&mut state.inodes[*inode], *offset, bytes);
-                    }
-                    Event::Allocate { inode, size } => state.grow(*inode, *size).unwrap(),
-                    _ => {}
+        let mut state = State { journal: journal.to_vec(), ..State::default() };
+        for event in journal {
+            match event {
+                Event::Create(_, inode) => {
+                    assert_eq!(*inode, state.inodes.len());
+                    state.inodes.push(Vec::new());
                 }
-                apply_name(&mut state.names, event);
+                Event::Write { inode, offset, bytes } => {
+                    put(&mut state.inodes[*inode], *offset, bytes);
+                }
+                Event::Allocate { inode, size } => state.grow(*inode, *size).unwrap(),
+                _ => {}
             }
-            state.journal = journal.to_vec();
+            apply_name(&mut state.names, event);
         }
-        disk
+        FakeDisk::from_state(state)
     }
 
-    /// What a power failure leaves when it comes behind the events of `journal`. `chance` decides
-    /// over each sector and each name that was not synced; it is told the number of the event.
+    /// The files after a power failure at the end of `journal`. `survives` gets the event index of each unsynced sector
+    /// and directory change, and decides whether it is kept.
     pub fn after_power_failure(
         journal: &[Event],
-        mut chance: impl FnMut(usize) -> bool,
+        mut survives: impl FnMut(usize) -> bool,
     ) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut files: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
         let mut unsynced: Vec<(usize, usize, u64, Unsynced<'_>)> = Vec::new();
         let mut names: BTreeMap<PathBuf, usize> = BTreeMap::new();
-        let mut unnamed: Vec<(usize, &Event)> = Vec::new();
+        let mut unsynced_names: Vec<(usize, &Event)> = Vec::new();
         for (number, event) in journal.iter().enumerate() {
             match event {
                 Event::Write { inode, offset, bytes } => {
@@ -238,36 +226,36 @@ impl FakeDisk {
                 Event::Sync(synced) => {
                     unsynced.retain(|(_, inode, offset, what)| {
                         if inode == synced {
-                            what.reach(files.entry(*inode).or_default(), *offset);
+                            what.persist(files.entry(*inode).or_default(), *offset);
                         }
                         inode != synced
                     });
                 }
-                // Any of it may have reached the disk; none of it will from now on.
+                // Unsynced writes may have reached the disk already, but will not later.
                 Event::FailedSync(failed) => {
                     unsynced.retain(|(number, inode, offset, what)| {
-                        if inode == failed && chance(*number) {
-                            what.reach(files.entry(*inode).or_default(), *offset);
+                        if inode == failed && survives(*number) {
+                            what.persist(files.entry(*inode).or_default(), *offset);
                         }
                         inode != failed
                     });
                 }
                 Event::SyncDir => {
-                    unnamed.drain(..).for_each(|(_, event)| apply_name(&mut names, event));
+                    unsynced_names.drain(..).for_each(|(_, event)| apply_name(&mut names, event));
                 }
                 Event::Note(_) => {}
-                event => unnamed.push((number, event)),
+                event => unsynced_names.push((number, event)),
             }
         }
-        for (number, event) in unnamed {
-            // Nobody promises that names reach the disk in order.
-            if chance(number) {
+        for (number, event) in unsynced_names {
+            // Directory changes may reach the disk out of order.
+            if survives(number) {
                 apply_name(&mut names, event);
             }
         }
         for (number, inode, offset, what) in unsynced {
-            if chance(number) {
-                what.reach(files.entry(inode).or_default(), offset);
+            if survives(number) {
+                what.persist(files.entry(inode).or_default(), offset);
             }
         }
         let file = |(path, inode)| (path, files.get(&inode).cloned().unwrap_or_default());
@@ -275,7 +263,7 @@ impl FakeDisk {
     }
 }
 
-/// Something that may or may not reach the disk.
+/// A change that may not have reached the disk.
 enum Unsynced<'a> {
     Sector(&'a [u8]),
     /// A larger size.
@@ -283,7 +271,7 @@ enum Unsynced<'a> {
 }
 
 impl Unsynced<'_> {
-    fn reach(&self, file: &mut Vec<u8>, offset: u64) {
+    fn persist(&self, file: &mut Vec<u8>, offset: u64) {
         match self {
             Unsynced::Sector(bytes) => put(file, offset, bytes),
             Unsynced::Size => file.resize(file.len().max(offset as usize), 0),
@@ -351,7 +339,7 @@ impl Disk for FakeDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         if let Some(kind) = state.fail_rename {
-            state.unnamed += 1;
+            state.failed_renames += 1;
             return Err(kind.into());
         }
         let inode = state.names.remove(from).ok_or_else(absent)?;
@@ -418,7 +406,7 @@ impl DiskFile for FakeFile {
         let mut state = self.disk.state();
         state.syncing += 1;
         self.disk.shared.1.notify_all();
-        while state.held {
+        while state.syncs_paused {
             self.disk.shared.1.wait(&mut state);
         }
         state.syncing -= 1;

@@ -8,7 +8,7 @@ use std::sync::mpsc::Receiver;
 
 use bytes::Bytes;
 
-use super::fake_disk::{Event, FakeDisk, PATIENCE};
+use super::fake_disk::{Event, FakeDisk, TIMEOUT};
 use crate::wal::tests::{all, position, records, small, start, tag as tagged, until};
 use crate::wal::{Done, Options, Position, Record, Result, State, Tag, Wal};
 
@@ -24,7 +24,7 @@ pub(crate) fn tiny() -> Options {
     Options { segment_bytes: 4096, cache_bytes: 1500, batch_bytes: 1024, ..small() }
 }
 
-/// What one log should hold.
+/// The expected contents of one log.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct Expected {
     purged: Option<Position>,
@@ -38,11 +38,11 @@ impl Expected {
     }
 }
 
-/// All logs that hold something.
+/// All non-empty logs.
 pub(crate) type Model = BTreeMap<Tag, Expected>;
 
-/// What the logs hold, and the steps that saved their committed positions.
-pub(crate) fn found(wal: &Wal) -> (Model, BTreeMap<Tag, u64>) {
+/// The actual contents of the logs, and the steps that saved their committed positions.
+pub(crate) fn actual(wal: &Wal) -> (Model, BTreeMap<Tag, u64>) {
     let mut model = Model::new();
     let mut committed = BTreeMap::new();
     for tag in wal.tags() {
@@ -84,14 +84,14 @@ pub(crate) enum Step {
     Remove {
         tag: u16,
     },
-    /// Syncs wait from now on.
-    Hold,
-    /// Syncs go on, and everything so far is waited for.
+    /// Blocks syncs.
+    PauseSyncs,
+    /// Resumes syncs and waits for all earlier steps.
     Wait,
 }
 
-/// Takes one step on the log and on the model. `number` is the step's own.
-pub(crate) fn take(step: &Step, number: u64, wal: &Wal, model: &mut Model, done: Done) {
+/// Applies step `number` to the log and the model.
+pub(crate) fn apply_step(step: &Step, number: u64, wal: &Wal, model: &mut Model, done: Done) {
     let of = |tag: &u16| (tagged(*tag), wal.log(tagged(*tag)));
     match step {
         Step::Append { tag, count, size } => {
@@ -112,12 +112,12 @@ pub(crate) fn take(step: &Step, number: u64, wal: &Wal, model: &mut Model, done:
         Step::Purge { tag, ahead } => {
             let (tag, log) = of(tag);
             let expected = model.entry(tag).or_default();
-            let floor = expected.purged.map_or(0, |purged| purged.index) + ahead;
-            let upto = expected.entries.iter().find(|entry| entry.position.index == floor);
-            let upto = upto.map_or(position(number, floor), |entry| entry.position);
+            let purge_index = expected.purged.map_or(0, |purged| purged.index) + ahead;
+            let upto = expected.entries.iter().find(|entry| entry.position.index == purge_index);
+            let upto = upto.map_or(position(number, purge_index), |entry| entry.position);
             if expected.purged.is_none_or(|purged| purged.index < upto.index) {
                 expected.purged = Some(upto);
-                expected.entries.retain(|entry| entry.position.index > floor);
+                expected.entries.retain(|entry| entry.position.index > purge_index);
             }
             log.unwrap().purge(upto, done);
         }
@@ -136,12 +136,12 @@ pub(crate) fn take(step: &Step, number: u64, wal: &Wal, model: &mut Model, done:
             model.remove(&tag);
             log.unwrap().remove(done);
         }
-        Step::Hold | Step::Wait => done(Ok(())),
+        Step::PauseSyncs | Step::Wait => done(Ok(())),
     }
     model.retain(|_, expected| *expected != Expected::default());
 }
 
-/// What a test notes in the journal, in the lowest bits.
+/// The kinds of journal annotation, stored in the lowest bits.
 const ISSUED: u64 = 0;
 const ACKNOWLEDGED: u64 = 1;
 const OPENING: u64 = 2;
@@ -153,10 +153,10 @@ const fn note(number: u64, what: u64) -> u64 {
     number << 3 | what
 }
 
-/// An event that means nothing, to stand in the place of another.
+/// A no-op placeholder event.
 pub(crate) const NO_EVENT: Event = Event::Note(note(0, NOTHING));
 
-/// What a log is in the middle of.
+/// The lifecycle phase of a log.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Phase {
     Opening,
@@ -164,8 +164,8 @@ pub(crate) enum Phase {
     Closing,
 }
 
-/// What the log is in the middle of behind these events.
-pub(crate) fn phase(happened: &[Event]) -> Phase {
+/// The phase after these events.
+pub(crate) fn phase(events: &[Event]) -> Phase {
     let phase = |event: &Event| match event {
         Event::Note(noted) => match noted & 7 {
             OPENING => Some(Phase::Opening),
@@ -175,67 +175,65 @@ pub(crate) fn phase(happened: &[Event]) -> Phase {
         },
         _ => None,
     };
-    happened.iter().rev().find_map(phase).unwrap_or(Phase::Opening)
+    events.iter().rev().find_map(phase).unwrap_or(Phase::Opening)
 }
 
-/// How a log is treated while it is open.
+/// How steps are issued.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Pace {
-    /// One step after the other.
-    Brisk,
-    /// Each only when everything that the one before brought about has come to an end.
-    Calm,
+pub(crate) enum Mode {
+    /// Without waiting.
+    Pipelined,
+    /// Each after the previous step and its background work have finished.
+    Sequential,
 }
 
-/// What happened to a log from its first opening on: what it should hold after each step, for each
-/// process that had it open.
+/// The expected contents after each step, for each process that opened the log.
 #[derive(Debug, Default)]
-pub(crate) struct Chronicle {
-    /// Its steps are numbered from here.
+pub(crate) struct History {
+    /// The offset of the step numbers.
     base: u64,
-    lives: Vec<Life>,
+    runs: Vec<Run>,
 }
 
 #[derive(Debug)]
-struct Life {
-    /// Where in the journal the log was opened.
+struct Run {
+    /// The journal index at which the log was opened.
     opened: usize,
-    /// Its steps are numbered from here.
+    /// The offset of the step numbers.
     base: u64,
-    /// What there was at the beginning and after each step.
+    /// The contents at the start and after each step.
     models: Vec<Model>,
 }
 
-impl Chronicle {
-    /// One whose steps are numbered behind those of `before`, and whose journal begins anew.
-    pub fn following(before: &Chronicle) -> Chronicle {
-        Chronicle { base: before.base + before.lives.len() as u64 * 1000, lives: Vec::new() }
+impl History {
+    /// A history for a new journal, with step numbers that continue from `before`.
+    pub fn following(before: &History) -> History {
+        History { base: before.base + before.runs.len() as u64 * 1000, runs: Vec::new() }
     }
 
-    /// Opens the log, takes the steps and closes it. Returns the journal from the beginning of the disk
-    /// up to where the closing begins, and up to the end.
-    pub fn live(&mut self, disk: &FakeDisk, steps: &[Step], pace: Pace) -> (usize, Vec<Event>) {
+    /// Opens the log, runs the steps and closes it. Returns the journal's length before closing, and the full journal.
+    pub fn run(&mut self, disk: &FakeDisk, steps: &[Step], mode: Mode) -> (usize, Vec<Event>) {
         disk.note(note(0, OPENING));
         let wal = open(disk).unwrap();
         let opened = disk.journal().len();
         disk.note(note(0, OPENED));
-        let base = self.base + self.lives.len() as u64 * 1000;
-        let mut models = vec![found(&wal).0];
+        let base = self.base + self.runs.len() as u64 * 1000;
+        let mut models = vec![actual(&wal).0];
         let mut waiting: Vec<Receiver<Result<()>>> = Vec::new();
         for (at, step) in steps.iter().enumerate() {
             let number = at as u64 + 1;
             match step {
-                Step::Hold => disk.hold(),
+                Step::PauseSyncs => disk.pause_syncs(),
                 Step::Wait => {
-                    disk.release();
-                    waiting.drain(..).for_each(|r| r.recv_timeout(PATIENCE).unwrap().unwrap());
+                    disk.resume_syncs();
+                    waiting.drain(..).for_each(|r| r.recv_timeout(TIMEOUT).unwrap().unwrap());
                 }
                 _ => {}
             }
             let mut model = models.last().unwrap().clone();
             disk.note(note(number, ISSUED));
             let noted = disk.clone();
-            let waits = !matches!(step, Step::Hold | Step::Wait | Step::Commit { .. });
+            let waits = !matches!(step, Step::PauseSyncs | Step::Wait | Step::Commit { .. });
             let outcome = start(|done| {
                 let done: Done = Box::new(move |result| {
                     if waits {
@@ -243,41 +241,41 @@ impl Chronicle {
                     }
                     done(result);
                 });
-                take(step, base + number, &wal, &mut model, done);
+                apply_step(step, base + number, &wal, &mut model, done);
             });
             models.push(model);
-            if pace == Pace::Calm {
-                outcome.recv_timeout(PATIENCE).unwrap().unwrap();
-                until_calm(disk, &wal);
+            if mode == Mode::Sequential {
+                outcome.recv_timeout(TIMEOUT).unwrap().unwrap();
+                wait_until_idle(disk, &wal);
             } else {
                 waiting.push(outcome);
             }
         }
-        disk.release();
-        waiting.iter().for_each(|r| r.recv_timeout(PATIENCE).unwrap().unwrap());
-        assert_eq!(&found(&wal).0, models.last().unwrap());
-        self.lives.push(Life { opened, base, models });
+        disk.resume_syncs();
+        waiting.iter().for_each(|r| r.recv_timeout(TIMEOUT).unwrap().unwrap());
+        assert_eq!(&actual(&wal).0, models.last().unwrap());
+        self.runs.push(Run { opened, base, models });
         let closing = disk.journal().len();
         disk.note(note(0, CLOSING));
         wal.close().unwrap();
         (closing, disk.journal())
     }
 
-    /// Whether what is left of a disk holds everything that was acknowledged when the events of `happened`
-    /// had happened, and nothing but what was asked for; what it holds.
-    pub fn check(&self, happened: &[Event], left: Files) -> Result<Model, String> {
-        let begun = |life: &&Life| life.opened < happened.len();
-        let Some(life) = self.lives.iter().rev().find(begun) else {
-            let wal = open(&FakeDisk::with(left)).map_err(|error| error.to_string())?;
-            let (model, _) = found(&wal);
-            let begun_with = self.lives.first().map(|life| &life.models[0]);
-            return match begun_with {
-                Some(begun_with) if *begun_with != model => Err(format!("{model:#?}")),
+    /// Recovers the files and returns their contents. Checks that they include every step acknowledged in `events`,
+    /// and only issued steps.
+    pub fn check(&self, events: &[Event], files: Files) -> Result<Model, String> {
+        let wal = open(&FakeDisk::with(files)).map_err(|error| error.to_string())?;
+        let (model, committed) = actual(&wal);
+        let started = |run: &&Run| run.opened < events.len();
+        let Some(run) = self.runs.iter().rev().find(started) else {
+            let initial = self.runs.first().map(|run| &run.models[0]);
+            return match initial {
+                Some(initial) if *initial != model => Err(format!("{model:#?}")),
                 _ => Ok(model),
             };
         };
         let (mut issued, mut acknowledged) = (0, 0);
-        for event in &happened[life.opened..] {
+        for event in &events[run.opened..] {
             if let Event::Note(noted) = event {
                 match (noted >> 3, noted & 7) {
                     (number, ISSUED) => issued = number,
@@ -286,50 +284,56 @@ impl Chronicle {
                 }
             }
         }
-        let wal = open(&FakeDisk::with(left)).map_err(|error| error.to_string())?;
-        let (model, committed) = found(&wal);
-        let fits = |at: &u64| life.models[*at as usize] == model;
+        let fits = |at: &u64| run.models[*at as usize] == model;
         let Some(at) = (acknowledged..=issued).rev().find(fits) else {
             return Err(format!("after {acknowledged} to {issued} steps: {model:#?}"));
         };
-        if committed.values().any(|saved| *saved > life.base + at) {
+        if committed.values().any(|saved| *saved > run.base + at) {
             return Err(format!("a committed position is ahead: {committed:?} of {at}"));
         }
         Ok(model)
     }
 }
 
-/// Waits until the writer has stamped the log and the keeper has nothing to do.
-pub(crate) fn until_calm(disk: &FakeDisk, wal: &Wal) {
+/// Waits until the end marker is written and the maintenance thread is idle.
+pub(crate) fn wait_until_idle(disk: &FakeDisk, wal: &Wal) {
     until(|| {
         let before = disk.journal().len();
-        stamped(&disk.journal()) && wal.owner.shared.keeper.is_idle() && {
+        has_end_marker(&disk.journal()) && wal.owner.shared.maintenance.is_idle() && {
             let journal = disk.journal();
-            journal.len() == before && stamped(&journal)
+            journal.len() == before && has_end_marker(&journal)
         }
     });
 }
 
-/// Whether the last batch written is a stamp: an empty one that nobody synced.
-fn stamped(journal: &[Event]) -> bool {
+/// Whether the last batch is an end marker: empty and unsynced.
+fn has_end_marker(journal: &[Event]) -> bool {
     let last = journal.iter().rposition(is_batch);
     let Some(last) = last else { return true };
     let Event::Write { inode, .. } = &journal[last] else { return false };
     is_empty_batch(&journal[last]) && !journal[last..].contains(&Event::Sync(*inode))
 }
 
-/// Whether a batch is written.
+/// Whether the event writes a batch.
 pub(crate) fn is_batch(event: &Event) -> bool {
     matches!(event, Event::Write { bytes, .. } if bytes.starts_with(b"dkvbatch"))
 }
 
-/// Whether a batch without records is written.
+/// Whether the event writes a batch without records.
 pub(crate) fn is_empty_batch(event: &Event) -> bool {
     is_batch(event) && matches!(event, Event::Write { bytes, .. } if bytes[28..32] == [0; 4])
 }
 
-/// Batches of several groups, each acknowledged before the next, through several segments. The first of
-/// these are used again for the last ones.
+/// Whether the event writes a batch with records.
+pub(crate) fn has_records(event: &Event) -> bool {
+    is_batch(event) && !is_empty_batch(event)
+}
+
+pub(crate) fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|found| found == extension)
+}
+
+/// Steps of several groups that span several segments when run sequentially. The first segments are recycled.
 pub(crate) fn several_segments() -> Vec<Step> {
     let mut steps = vec![
         Step::Append { tag: 0, count: 2, size: 40 },
@@ -353,22 +357,21 @@ pub(crate) fn several_segments() -> Vec<Step> {
     steps
 }
 
-/// How often a file that was a segment became one again.
+/// The number of times a segment file was recycled.
 pub(crate) fn reused(journal: &[Event]) -> usize {
-    let has = |path: &Path, extension| path.extension().is_some_and(|found| found == extension);
     let mut freed = Vec::new();
     let reused = journal.iter().filter(|event| match event {
-        Event::Rename(from, to) if has(from, "log") => {
+        Event::Rename(from, to) if has_extension(from, "log") => {
             freed.push(to.clone());
             false
         }
-        Event::Rename(from, to) => has(to, "log") && freed.contains(from),
+        Event::Rename(from, to) => has_extension(to, "log") && freed.contains(from),
         _ => false,
     });
     reused.count()
 }
 
-/// Random numbers that are the same in every run with the same seed.
+/// A seeded xorshift generator.
 pub(crate) fn random(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed | 1;
     move || {

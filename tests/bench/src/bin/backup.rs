@@ -12,20 +12,21 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bench::{Pace, Verdict, Writers, Written, memory, processor};
+use bench::{LoadMode, Verdict, WriteStats, Writers, cpu_time, memory};
 use clap::Parser;
-use cluster::{Cluster, Seat, Stage, binary, patient};
+use cluster::{Cluster, TestEnv, TestNode, binary, retrying_client};
 use kvcore::api::CallOptions;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 const MIB: u64 = 1 << 20;
-const VALUE: usize = 1024;
+const VALUE_BYTES: usize = 1024;
 /// How often memory is sampled.
 const SAMPLE: Duration = Duration::from_millis(10);
 /// The longest wait for the compactions that follow a load.
 const SETTLE: Duration = Duration::from_secs(60);
 
+/// The targets for memory use, for the longest write, and for the speed of a restore relative to a load.
 const MEMORY_MIB: f64 = 128.0;
 const PAUSE_MS: f64 = 200.0;
 const SPEEDUP: f64 = 3.0;
@@ -51,18 +52,18 @@ struct Finished {
 }
 
 fn main() -> ExitCode {
-    let mut line = CommandLine::parse();
-    line.sizes.sort_unstable();
+    let mut args = CommandLine::parse();
+    args.sizes.sort_unstable();
     let (mut verdict, mut smallest) = (Verdict::default(), None);
-    for mib in line.sizes {
-        let per_mib = measure(mib, line.rate, &mut verdict).map(|seconds| seconds / mib as f64);
+    for mib in args.sizes {
+        let per_mib = measure(mib, args.rate, &mut verdict).map(|seconds| seconds / mib as f64);
         let Some((first, first_per_mib)) = smallest else {
             smallest = Some((mib, per_mib));
             continue;
         };
         for (nth, name) in ["backup", "restore"].into_iter().enumerate() {
-            let what = format!("{name} time per byte at {mib} MiB, relative to {first} MiB");
-            verdict.at_most(&what, per_mib[nth] / first_per_mib[nth], LINEAR);
+            let label = format!("{name} time per byte at {mib} MiB, relative to {first} MiB");
+            verdict.at_most(&label, per_mib[nth] / first_per_mib[nth], LINEAR);
         }
     }
     verdict.code()
@@ -77,10 +78,10 @@ fn parse_mib(text: &str) -> Result<u64, String> {
 
 /// Measures one size. Returns the seconds of the backup and of the restore into a data directory.
 fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
-    let keys = mib * MIB / VALUE as u64;
+    let keys = mib * MIB / VALUE_BYTES as u64;
     println!("\n{mib} MiB in {keys} keys");
-    let stage = Stage::new();
-    let (input, file) = (stage.path().join("input.tsv"), stage.path().join("backup"));
+    let env = TestEnv::new();
+    let (input, file) = (env.path().join("input.tsv"), env.path().join("backup"));
     let last_value = write_input(&input, keys);
     let load = |cluster: &Cluster| {
         let endpoints = cluster.endpoints();
@@ -89,11 +90,11 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
         loaded
     };
 
-    let single = Cluster::of(&stage, 1, &[]);
+    let single = Cluster::of(&env, 1, &[]);
     sync();
     let load_one = load(&single);
     remove(single);
-    let source = Cluster::of(&stage, 3, &[]);
+    let source = Cluster::of(&env, 3, &[]);
     let load_three = load(&source);
     fs::remove_file(&input).unwrap();
     let backup = back_up(&source, &file, rate, verdict);
@@ -102,15 +103,15 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
 
     let check_restored = |restore: &Finished, cluster: Cluster| {
         assert_eq!(restore.summary, backup.summary);
-        let client = patient(&cluster.endpoints());
+        let client = retrying_client(&cluster.endpoints());
         let found = client.get(key(keys - 1).into(), CallOptions::default()).wait().unwrap();
         assert_eq!(found.unwrap().value, last_value);
         remove(cluster);
     };
-    let seat = stage.seat("restored");
-    let offline = run(&["restore", text(&file), "--data-dir", text(&seat.data_dir)], || ());
-    check_restored(&offline, Cluster::found(vec![seat], &[]));
-    let target = Cluster::of(&stage, 3, &[]);
+    let spec = env.node("restored");
+    let offline = run(&["restore", text(&file), "--data-dir", text(&spec.data_dir)], || ());
+    check_restored(&offline, Cluster::bootstrap(vec![spec], &[]));
+    let target = Cluster::of(&env, 3, &[]);
     let online =
         run(&["restore", text(&file), "--online", "--endpoints", &target.endpoints()], || ());
     check_restored(&online, target);
@@ -136,14 +137,14 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
 
 /// Takes a backup under a write load, and checks its effect on the writes and the nodes.
 fn back_up(cluster: &Cluster, file: &Path, rate: u32, verdict: &mut Verdict) -> Finished {
-    let (endpoints, pace) = (cluster.endpoints(), Pace::Every(rate));
-    let pids: Vec<u32> = cluster.seats.iter().map(Seat::pid).collect();
-    let client = patient(&endpoints);
-    let writers = Writers { prefix: "steady/".into(), keys: 1000, value_bytes: VALUE, pace };
+    let (endpoints, mode) = (cluster.endpoints(), LoadMode::Rate(rate));
+    let pids: Vec<u32> = cluster.nodes.iter().map(TestNode::pid).collect();
+    let client = retrying_client(&endpoints);
+    let writers = Writers { prefix: "steady/".into(), keys: 1000, value_bytes: VALUE_BYTES, mode };
     settle(&pids);
     sync();
     // Opens the connections and wakes quiescent partitions.
-    writers.write(&client, rate.into());
+    writers.write(&client, rate.into()).expect_success();
 
     let before: Vec<u64> = pids.iter().map(|pid| memory(*pid)).collect();
     let mut peaks = before.clone();
@@ -153,22 +154,22 @@ fn back_up(cluster: &Cluster, file: &Path, rate: u32, verdict: &mut Verdict) -> 
     });
     let during = load.stop();
     let load = writers.start(&client);
-    thread::sleep(during.took);
+    thread::sleep(during.elapsed);
     let without = load.stop();
 
-    let longest_ms = |written: &Written| written.latencies.quantile(1.0).as_secs_f64() * 1000.0;
+    let longest_ms = |written: &WriteStats| written.latencies.quantile_ms(1.0);
     println!("  the backup has {} MiB", fs::metadata(file).unwrap().len() / MIB);
     for (when, written) in [("during the backup", &during), ("without a backup", &without)] {
-        let Written { acknowledged, failed, .. } = written;
+        let WriteStats { acknowledged, failed, .. } = written;
         let longest = longest_ms(written);
         println!("  {when:<19} {acknowledged} writes, {failed} failed, longest {longest:.1} ms");
     }
     assert!(during.acknowledged + during.failed > 0, "nothing was written during the backup");
     verdict.at_most("longest write during the backup, ms", longest_ms(&during), PAUSE_MS);
-    verdict.at_most("failed writes during the backup", during.failed as f64, 0.0);
-    for (seat, (peak, before)) in cluster.seats.iter().zip(peaks.iter().zip(before)) {
-        let what = format!("extra RSS of {} during the backup, MiB", seat.label);
-        verdict.at_most(&what, (peak - before) as f64 / MIB as f64, MEMORY_MIB);
+    verdict.require_at_most("failed writes during the backup", during.failed as f64, 0.0);
+    for (spec, (peak, before)) in cluster.nodes.iter().zip(peaks.iter().zip(before)) {
+        let label = format!("extra RSS of {} during the backup, MiB", spec.label);
+        verdict.at_most(&label, (peak - before) as f64 / MIB as f64, MEMORY_MIB);
     }
     verdict.at_most("peak RSS of backup, MiB", backup.peak_mib, MEMORY_MIB);
     backup
@@ -181,9 +182,9 @@ fn sync() {
 
 /// Waits until the nodes together use less than a tenth of a core, or for [`SETTLE`].
 fn settle(pids: &[u32]) {
-    let used = || pids.iter().map(|pid| processor(*pid)).sum::<Duration>();
-    let (began, period) = (Instant::now(), Duration::from_secs(1));
-    while began.elapsed() < SETTLE {
+    let used = || pids.iter().map(|pid| cpu_time(*pid)).sum::<Duration>();
+    let (started, period) = (Instant::now(), Duration::from_secs(1));
+    while started.elapsed() < SETTLE {
         let before = used();
         thread::sleep(period);
         if used().saturating_sub(before) < period / 10 {
@@ -195,7 +196,7 @@ fn settle(pids: &[u32]) {
 
 /// Runs a `distkv` command, and calls `sample` regularly meanwhile. The helpers of `cluster` allow only a minute.
 fn run(arguments: &[&str], mut sample: impl FnMut()) -> Finished {
-    let (mut command, began) = (Command::new(binary()), Instant::now());
+    let (mut command, started) = (Command::new(binary()), Instant::now());
     command.args(arguments).arg("--json").env_remove("DISTKV_ENDPOINTS");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let mut peak = None;
@@ -204,7 +205,7 @@ fn run(arguments: &[&str], mut sample: impl FnMut()) -> Finished {
         sample();
         thread::sleep(SAMPLE);
     }
-    let seconds = began.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", output.status);
     let summary = serde_json::from_slice(&output.stdout).unwrap();
@@ -222,7 +223,7 @@ fn peak_kib(pid: u32) -> Option<u64> {
 fn write_input(path: &Path, keys: u64) -> Vec<u8> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut file = BufWriter::with_capacity(MIB as usize, File::create(path).unwrap());
-    let (mut random, mut half) = (SmallRng::seed_from_u64(1), [0; VALUE / 2]);
+    let (mut random, mut half) = (SmallRng::seed_from_u64(1), [0; VALUE_BYTES / 2]);
     for nth in 0..keys {
         random.fill_bytes(&mut half);
         half = half.map(|byte| ALPHABET[usize::from(byte) % ALPHABET.len()]);
@@ -244,6 +245,6 @@ fn text(path: &Path) -> &str {
 /// Kills the nodes and deletes their directories.
 fn remove(mut cluster: Cluster) {
     cluster.kill_all();
-    cluster.seats.iter().for_each(|seat| fs::remove_dir_all(&seat.data_dir).unwrap());
+    cluster.nodes.iter().for_each(|spec| fs::remove_dir_all(&spec.data_dir).unwrap());
     sync();
 }

@@ -17,7 +17,7 @@ use bench::Verdict;
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Consistency};
 
-/// A language, its program, and what a call may cost: so many times what it does in `kvcore`, and so many nanoseconds more.
+/// Language, program, and the target per call: a multiple of `kvcore`'s time, plus nanoseconds.
 const LANGUAGES: &[(&str, &[&str], f64, f64)] = &[
     ("C", &["tests/bench/languages/native.sh", "c.c"], 1.2, 50.0),
     ("C++", &["tests/bench/languages/native.sh", "cpp.cpp"], 1.2, 100.0),
@@ -26,16 +26,16 @@ const LANGUAGES: &[(&str, &[&str], f64, f64)] = &[
     ("Swift", &["tests/bench/languages/swift.sh"], 1.0, 5_000.0),
 ];
 
-/// What a program ends with whose tools are not here.
-const LACKING: i32 = 77;
+/// The exit code of a program whose toolchain is missing.
+const EXIT_SKIPPED: i32 = 77;
 
-/// Calls a second that asyncio is to make with 100 of them in flight.
-const ASYNCIO: f64 = 50_000.0;
+/// The target for asyncio, in calls per second with 100 in flight.
+const ASYNCIO_RATE: f64 = 50_000.0;
 
-/// What is compared.
+/// The measurement that the targets apply to.
 const LEASE: &str = "get lease";
 
-/// What a language tells: nanoseconds a call, or calls a second.
+/// A language's results by name, in nanoseconds per call or calls per second.
 type Figures = BTreeMap<String, f64>;
 
 const TURNS: usize = 6;
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         }
         for (language, program, ..) in LANGUAGES.iter().filter(|(name, ..)| is_wanted(name)) {
             match run(program) {
-                Some(told) => keep_best(best.entry(language).or_default(), told),
+                Some(results) => keep_best(best.entry(language).or_default(), results),
                 None if turn == 0 => println!("{language}: SKIPPED, nothing was measured"),
                 None => {}
             }
@@ -60,37 +60,38 @@ fn main() -> ExitCode {
     }
     let mut verdict = Verdict::default();
     for (language, figures) in &best {
-        for (what, figure) in figures {
-            println!("{language}: {what} {figure:.0}");
+        for (label, figure) in figures {
+            println!("{language}: {label} {figure:.0}");
         }
     }
     let core = best["kvcore"][LEASE];
-    let bound = format!("Rust: nanoseconds a read, for {core:.0} in kvcore");
-    verdict.at_most(&bound, best["Rust"][LEASE], (core * 1.1).round());
-    for (language, _, times, more) in LANGUAGES {
-        let Some(told) = best.get(language) else { continue };
-        let get = told.get(LEASE).copied().unwrap_or(f64::INFINITY);
-        let bound = format!("{language}: nanoseconds a read, for {core:.0} in kvcore");
-        verdict.at_most(&bound, get, (core * times + more).round());
-        if let Some(calls) = told.get("asyncio linearizable") {
-            verdict.at_least("asyncio: gets a second, 100 in flight", *calls, ASYNCIO);
+    let label = format!("Rust: ns per read (kvcore: {core:.0})");
+    verdict.at_most(&label, best["Rust"][LEASE], (core * 1.1).round());
+    for (language, _, factor, slack_ns) in LANGUAGES {
+        let Some(results) = best.get(language) else { continue };
+        let get = results[LEASE];
+        let label = format!("{language}: ns per read (kvcore: {core:.0})");
+        verdict.at_most(&label, get, (core * factor + slack_ns).round());
+        if let Some(calls) = results.get("asyncio linearizable") {
+            verdict.at_least("asyncio: gets/s, 100 in flight", *calls, ASYNCIO_RATE);
         }
     }
     verdict.code()
 }
 
-/// What a program tells of itself; nothing if it cannot run here.
+/// Runs a language's program. Returns `None` if its toolchain is missing.
 fn run(program: &[&str]) -> Option<Figures> {
     let (command, arguments) = program.split_first().unwrap();
-    let ran = Command::new(command).args(arguments).stderr(Stdio::inherit()).output().unwrap();
-    (ran.status.code() != Some(LACKING)).then(|| serde_json::from_slice(&ran.stdout).unwrap())
+    let output = Command::new(command).args(arguments).stderr(Stdio::inherit()).output().unwrap();
+    (output.status.code() != Some(EXIT_SKIPPED))
+        .then(|| serde_json::from_slice(&output.stdout).unwrap())
 }
 
-/// Calls a second are to be many, and nanoseconds a call few.
-fn keep_best(best: &mut Figures, told: Figures) {
-    for (what, figure) in told {
-        let better = if what.starts_with("asyncio") { f64::max } else { f64::min };
-        best.entry(what).and_modify(|best| *best = better(*best, figure)).or_insert(figure);
+/// Keeps the highest rates and the lowest latencies.
+fn keep_best(best: &mut Figures, results: Figures) {
+    for (label, figure) in results {
+        let better = if label.starts_with("asyncio") { f64::max } else { f64::min };
+        best.entry(label).and_modify(|best| *best = better(*best, figure)).or_insert(figure);
     }
 }
 
@@ -99,7 +100,7 @@ fn measure() -> [Figures; 2] {
     let db = distkv::builder().open().wait().unwrap();
     db.put("key", [0; 256]).wait().unwrap();
     let mut figures = [Figures::new(), Figures::new()];
-    for (what, consistency) in
+    for (label, consistency) in
         [(LEASE, Consistency::Lease), ("get linearizable", Consistency::Linearizable)]
     {
         let core = || {
@@ -111,17 +112,17 @@ fn measure() -> [Figures; 2] {
             (0..ROUNDS).map(|_| (time(core), time(wrapped))).unzip();
         for (figures, mut rounds) in figures.iter_mut().zip([core, wrapped]) {
             rounds.sort_by(f64::total_cmp);
-            figures.insert(what.to_owned(), rounds[ROUNDS / 2]);
+            figures.insert(label.to_owned(), rounds[ROUNDS / 2]);
         }
     }
     figures
 }
 
-/// Nanoseconds that a `get` takes, with what the other languages do as well: copying the key, and the value.
+/// Nanoseconds per `get`, including the key and value copies that the other languages also make.
 fn time(get: impl Fn() -> Bytes) -> f64 {
-    let began = Instant::now();
+    let started = Instant::now();
     for _ in 0..CALLS {
         assert_eq!(get().to_vec().len(), 256);
     }
-    began.elapsed().as_nanos() as f64 / f64::from(CALLS)
+    started.elapsed().as_nanos() as f64 / f64::from(CALLS)
 }

@@ -1,8 +1,7 @@
 //! Measures write latency while a replica catches up from snapshots.
 //!
-//! Three nodes take a steady load. One is killed, and the logs are compacted past its last index; then it comes
-//! back, and gets its partitions as snapshots while the load goes on. The 99th percentile of the writes
-//! meanwhile is compared with the baseline in the same run.
+//! Three nodes take a steady load. One is killed, and the logs are compacted past its last index. It then restarts
+//! and receives snapshots under load. The p99 write latency during catch-up is compared with the run's baseline.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 
@@ -11,98 +10,85 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bench::{Pace, Verdict, Writers, disk};
+use bench::{LoadMode, Verdict, WriteStats, Writers, disk};
 use clap::Parser;
-use cluster::{Cluster, Stage, connect, eventually};
+use cluster::{Cluster, TestEnv, connect, eventually};
 
 const MIB: u64 = 1 << 20;
-const VALUE: usize = 4096;
+const VALUE_BYTES: usize = 4096;
 
-/// Measures what a replica that catches up costs the others.
+/// Measures write latency while a replica catches up.
 #[derive(Parser)]
 struct CommandLine {
     /// MiB that each node holds
     #[arg(long, default_value_t = 1024)]
     held: u64,
-    /// Writes a second
+    /// Writes per second
     #[arg(long, default_value_t = 1000)]
     rate: u32,
-    /// Seconds over which the usual latency is measured
+    /// Seconds over which the baseline latency is measured
     #[arg(long, default_value_t = 60)]
     usual: u64,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let stage = Stage::new();
+    let args = CommandLine::parse();
+    let env = TestEnv::new();
     let flags = ["--log-budget=256MiB", "--memory-limit=256MiB"];
-    let mut cluster = Cluster::of(&stage, 3, &flags);
+    let mut cluster = Cluster::of(&env, 3, &flags);
     let client = connect(&cluster.endpoints()).unwrap();
-    let held = Writers {
-        prefix: "held/".into(),
-        keys: line.held * MIB / VALUE as u64,
-        value_bytes: VALUE,
-        pace: Pace::UnderWay(256),
-    };
-    let steady = Writers { pace: Pace::Every(line.rate), ..held.clone() };
-    let filled = held.fill(&client);
-    println!("each node holds {} MiB, written in {:.0?}", line.held, filled.took);
+    let writers = Writers::with_size("held/", args.held, VALUE_BYTES, 256);
+    let steady = Writers { mode: LoadMode::Rate(args.rate), ..writers.clone() };
+    let filled = writers.fill(&client);
+    println!("each node holds {} MiB, written in {:.0?}", args.held, filled.elapsed);
 
     let load = steady.start(&client);
-    thread::sleep(Duration::from_secs(line.usual));
-    let usual = load.stop();
+    thread::sleep(Duration::from_secs(args.usual));
+    let baseline = load.stop();
 
-    // Gone for long enough that nobody has in his log what it lacks.
-    let led_before = cluster.seats[2].status().unwrap().leaders;
-    cluster.seats[2].kill();
-    let endpoints = cluster.live_endpoints();
-    let client = connect(&endpoints).unwrap();
-    let missed = held.write(&client, 1024 * MIB / VALUE as u64);
+    // The node stays down until the entries that it needs are purged from every log.
+    let led_before = cluster.nodes[2].status().unwrap().leaders;
+    cluster.nodes[2].kill();
+    let client = connect(&cluster.live_endpoints()).unwrap();
+    let missed = writers.write(&client, 1024 * MIB / VALUE_BYTES as u64).expect_success();
     println!("the third node has missed {} writes", missed.acknowledged);
-    for seat in &cluster.seats[..2] {
-        println!(
-            "  the log of {} takes {} MiB",
-            seat.label,
-            disk(&seat.data_dir.join("log")) / MIB
-        );
+    for spec in &cluster.nodes[..2] {
+        let mib = disk(&spec.data_dir.join("log")) / MIB;
+        println!("  the log of {} takes {mib} MiB", spec.label);
     }
 
     let load = steady.start(&client);
-    let began = Instant::now();
-    cluster.seats[2].start();
-    let seat = &cluster.seats[2];
-    let arriving = seat.data_dir.join("snapshots");
-    let mut arrived = BTreeSet::new();
+    let started = Instant::now();
+    cluster.nodes[2].start();
+    let spec = &cluster.nodes[2];
+    let snapshot_dir = spec.data_dir.join("snapshots");
+    let mut snapshots = BTreeSet::new();
     eventually(Duration::from_secs(600), "the third node to catch up", || {
-        let names = std::fs::read_dir(&arriving).into_iter().flatten().flatten();
-        arrived.extend(names.map(|entry| entry.file_name()));
-        // It is given back what it should lead when it has nearly all of it.
-        let status = seat.status()?;
+        let names = std::fs::read_dir(&snapshot_dir).into_iter().flatten().flatten();
+        snapshots.extend(names.map(|entry| entry.file_name()));
+        // Leadership returns to a replica once it has nearly caught up.
+        let status = spec.status()?;
         let leads_again = status.leaders * 10 >= led_before * 9;
         if leads_again && status.lagging == 0 { Ok(()) } else { Err(format!("{status:?}")) }
     });
-    let caught_up = began.elapsed();
-    let meanwhile = load.stop();
+    let caught_up = started.elapsed();
+    let during = load.stop();
     println!(
-        "it caught up within {caught_up:.1?}, by {} snapshots, while {} writes went on",
-        arrived.len(),
-        meanwhile.acknowledged
+        "caught up in {caught_up:.1?} with {} snapshots and {} concurrent writes",
+        snapshots.len(),
+        during.acknowledged
     );
 
-    let p99 = |written: &bench::Written| written.latencies.quantile(0.99);
-    for (when, written) in [("usually", &usual), ("meanwhile", &meanwhile)] {
-        println!(
-            "  {when:<10} p50 {:>9.2?}  p99 {:>9.2?}  max {:>9.2?}  {} failed",
-            written.latencies.quantile(0.5),
-            p99(written),
-            written.latencies.quantile(1.0),
-            written.failed
-        );
+    for (when, WriteStats { latencies, failed, .. }) in
+        [("baseline", &baseline), ("catch-up", &during)]
+    {
+        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|fraction| latencies.quantile(fraction));
+        println!("  {when:<10} p50 {p50:>9.2?}  p99 {p99:>9.2?}  max {max:>9.2?}  {failed} failed");
     }
     let mut verdict = Verdict::default();
-    let ratio = p99(&meanwhile).as_secs_f64() / p99(&usual).as_secs_f64();
-    verdict.at_most("p99 while a node catches up, of the usual", ratio, 3.0);
-    verdict.at_least("snapshots", arrived.len() as f64, 1.0);
-    verdict.at_most("writes that failed", (usual.failed + meanwhile.failed) as f64, 0.0);
+    let ratio = during.latencies.quantile_ms(0.99) / baseline.latencies.quantile_ms(0.99);
+    verdict.at_most("p99 during catch-up, relative to the baseline", ratio, 3.0);
+    verdict.require("the node received a snapshot", !snapshots.is_empty());
+    verdict.require_at_most("failed writes", (baseline.failed + during.failed) as f64, 0.0);
     verdict.code()
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bench::Verdict;
 use bytes::Bytes;
 use clap::Parser;
-use cluster::{Cluster, Stage, patient};
+use cluster::{Cluster, TestEnv, retrying_client};
 use kvcore::api::{CallOptions, Change, Client, ScanOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -24,7 +24,7 @@ const SCANS: usize = 21;
 /// Measures scans that start in a deleted range.
 #[derive(Parser)]
 struct CommandLine {
-    /// Keys
+    /// Number of keys
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
     /// Seconds after the deletion at which the target applies
@@ -33,34 +33,34 @@ struct CommandLine {
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 3, &[]);
-    cluster.wait_even(Duration::from_secs(60));
-    let client = patient(&cluster.endpoints());
+    let args = CommandLine::parse();
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 3, &[]);
+    cluster.wait_balanced(Duration::from_secs(60));
+    let client = retrying_client(&cluster.endpoints());
     let mut random = SmallRng::seed_from_u64(1);
-    change(&client, 0..line.keys, |key| {
+    change(&client, 0..args.keys, |key| {
         let mut value = vec![0; 256];
         random.fill_bytes(&mut value);
         Change::Put { key, value: value.into() }
     });
-    // The lowest median, so that compactions after the load do not flatter the ratio.
-    let before = (0..line.seconds).map(|_| first_key(&client, 0)).min().unwrap();
+    // The lowest median, so that compactions after the load do not inflate the baseline.
+    let before = (0..args.seconds).map(|_| first_key(&client, 0)).min().unwrap();
     println!("before the deletion: {before:.2?}");
 
-    let deleted = line.keys / 5;
+    let deleted = args.keys / 5;
     change(&client, 0..deleted, |key| Change::Delete { key });
-    let begun = Instant::now();
+    let started = Instant::now();
     let ratio = loop {
-        let (since, after) = (begun.elapsed(), first_key(&client, deleted));
+        let (since, after) = (started.elapsed(), first_key(&client, deleted));
         let ratio = after.div_duration_f64(before);
         println!("{since:>8.1?} after it: {after:.2?}, {ratio:.1} times as long");
-        if since.as_secs() >= line.seconds {
+        if since.as_secs() >= args.seconds {
             break ratio;
         }
     };
     let mut verdict = Verdict::default();
-    verdict.at_most("time to the first key, over that before", ratio, 3.0);
+    verdict.at_most("time to the first key, relative to the baseline", ratio, 3.0);
     verdict.code()
 }
 
@@ -80,10 +80,10 @@ fn change(client: &Client, keys: Range<u64>, mut change: impl FnMut(Bytes) -> Ch
 fn first_key(client: &Client, expected: u64) -> Duration {
     let mut times = [(); SCANS].map(|()| {
         sleep(Duration::from_millis(50));
-        let begun = Instant::now();
+        let started = Instant::now();
         let pairs = client.scan(ScanOptions::default()).unwrap().next().wait().unwrap();
         assert_eq!(pairs[0].key, key(expected));
-        begun.elapsed()
+        started.elapsed()
     });
     times.sort_unstable();
     times[SCANS / 2]

@@ -1,9 +1,8 @@
 //! Measures the duration, bytes moved and latency impact of growing, shrinking and repairing a loaded cluster.
 //!
 //! Three nodes take a steady load of reads and writes. A fourth joins; another one leaves, and exits; a fifth
-//! joins; and one is killed, and automatically declared dead. After each step all data is read, and compared
-//! with what was written. The 99th percentile of the calls while the fourth joins is compared with the baseline
-//! in the same run, and the bytes that it was sent with its share.
+//! joins; and one is killed, and automatically declared dead. All data is verified after each step. The p99 latency
+//! during the first join is compared with the run's baseline, and the bytes sent to a new node with its share.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 
@@ -11,215 +10,218 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bench::{Calling, Calls, Pace, Phase, Verdict, Writers};
+use bench::{MixedLoad, Phase, RunningLoad, Verdict, Writers};
 use clap::Parser;
-use cluster::{Cluster, Ledger, Stage, eventually, patient};
+use cluster::{Cluster, TestEnv, WriteLog, eventually, retrying_client};
 use kvcore::api::{Client, ClientOptions, Retune};
 
 const MIB: u64 = 1 << 20;
-/// Bytes of the values that are moved: so many that what is stored beside them does not count.
-const VALUE: usize = 16 << 10;
-/// Logs so small that what is moved is moved as snapshots.
+/// Large enough to make the per-key overhead negligible.
+const VALUE_BYTES: usize = 16 << 10;
+/// Small logs force moves to use snapshots.
 const FLAGS: [&str; 2] = ["--log-budget=64MiB", "--memory-limit=128MiB"];
-/// How long a step may take before the run is given up.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// How soon replicas and leaders are to be spread evenly after each step, in seconds.
-const EVEN: f64 = 60.0;
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// The target for balancing replicas and leaders after each step.
+const REBALANCE_SECONDS: f64 = 60.0;
 
-/// Measures what it takes to grow, shrink and heal a cluster.
+/// Measures growing, shrinking and repairing a cluster.
 #[derive(Parser)]
 struct CommandLine {
     /// MiB of values
     #[arg(long, default_value_t = 200)]
     held: u64,
-    /// Calls a second
+    /// Calls per second
     #[arg(long, default_value_t = 400)]
     rate: u32,
-    /// MiB a second that each node sends of what moves; 0 for what nodes send unless they are told
+    /// Each node's move rate in MiB per second; 0 is the cluster's default
     #[arg(long, default_value_t = 0)]
     move_rate: u64,
-    /// Replicas on their way to one node at a time; by default as clusters are tuned that nobody has tuned
+    /// Concurrent moves to one node [default: the cluster's default]
     #[arg(long)]
     moves_per_node: Option<u32>,
-    /// Seconds over which the usual latency is measured
+    /// Seconds over which the baseline latency is measured
     #[arg(long, default_value_t = 30)]
     usual: u64,
 }
 
 struct Run<'a> {
-    stage: &'a Stage,
+    env: &'a TestEnv,
     cluster: Cluster,
-    held: Ledger,
-    calling: Calling,
+    preloaded: WriteLog,
+    load: RunningLoad,
     verdict: Verdict,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 3, &FLAGS);
-    let (move_rate, moves_per_node) = (Some(line.move_rate * MIB), line.moves_per_node);
+    let args = CommandLine::parse();
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 3, &FLAGS);
+    let (move_rate, moves_per_node) = (Some(args.move_rate * MIB), args.moves_per_node);
     cluster.tune(Retune { move_rate, moves_per_node, ..Retune::default() });
-    // As programs have it: nobody tries for longer than the 5 s that are the default.
+    // With the default timeout of 5 s, so that a call fails when it would for a user.
     let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
-    let held = Writers {
-        prefix: "held/".into(),
-        keys: line.held * MIB / VALUE as u64,
-        value_bytes: VALUE,
-        pace: Pace::UnderWay(64),
-    };
-    let filled = held.fill_once(&client);
-    println!("the cluster holds {} MiB, written in {:.1?}", line.held, filled.took);
-    let calls = Calls { prefix: "live".into(), value_bytes: 1024, rate: line.rate };
-    let calling = calls.start(&client);
+    let writers = Writers::with_size("held/", args.held, VALUE_BYTES, 64);
+    let filled = writers.fill_verifiable(&client);
+    println!("the cluster holds {} MiB, written in {:.1?}", args.held, filled.elapsed);
+    let calls = MixedLoad { prefix: "live".into(), value_bytes: 1024, rate: args.rate };
+    let load = calls.start(&client);
     let verdict = Verdict::default();
-    let mut run = Run { stage: &stage, cluster, held: filled.ledger, calling, verdict };
+    let mut run = Run { env: &env, cluster, preloaded: filled.write_log, load, verdict };
     run.check();
 
-    run.calling.phase();
-    thread::sleep(Duration::from_secs(line.usual));
-    let usual = run.calling.phase();
-    print("usually", &usual);
-    run.verdict.at_most("calls that failed usually", usual.failed.len() as f64, 0.0);
+    run.start_phase();
+    thread::sleep(Duration::from_secs(args.usual));
+    let baseline = run.load.take_phase();
+    print("baseline", &baseline);
+    run.verdict.require_at_most("failed calls in the baseline", baseline.failed.len() as f64, 0.0);
 
-    let meanwhile = run.join("the fourth");
-    let ratio = meanwhile.latencies.quantile(0.99).as_secs_f64()
-        / usual.latencies.quantile(0.99).as_secs_f64();
-    run.verdict.at_most("p99 while the fourth joins, of the usual", ratio, 3.0);
+    let during = run.join("node 4");
+    let ratio = during.latencies.quantile_ms(0.99) / baseline.latencies.quantile_ms(0.99);
+    run.verdict.at_most("p99 while node 4 joins, relative to the baseline", ratio, 3.0);
     run.leave(1);
-    // Three replicas need three nodes when one of them dies.
-    run.join("the fifth");
-    run.die(0);
+    // Three nodes must remain after the kill.
+    run.join("node 5");
+    run.kill(0);
+    run.start_phase();
 
-    let Run { calling, mut verdict, cluster, .. } = run;
-    let ledger = calling.stop();
-    let live = ledger.check(&patient(&cluster.live_endpoints()));
-    println!("{} written by the calls: {live:?}", ledger.acknowledged.len());
-    verdict.at_most("what the calls wrote and is wrong", f64::from(u8::from(live.is_err())), 0.0);
+    let Run { load, mut verdict, cluster, .. } = run;
+    let write_log = load.stop();
+    let live = write_log.check(&retrying_client(&cluster.live_endpoints()));
+    println!("{} keys written by the load: {live:?}", write_log.acknowledged.len());
+    verdict.require("the load's writes are intact", live.is_ok());
     verdict.code()
 }
 
 impl Run<'_> {
-    /// One more node joins, and gets its share.
-    fn join(&mut self, who: &str) -> Phase {
-        let nth = self.cluster.seats.len();
-        let (begun, step) = (Instant::now(), format!("{who} joins"));
-        self.calling.phase();
-        self.cluster.add(self.stage.seat(&format!("node-{nth}")), &FLAGS);
-        self.watch(&step, begun);
-        let phase = self.end(&step, begun);
+    /// Discards the latencies since the last step, but not its failed calls and wrong reads.
+    fn start_phase(&mut self) {
+        if let Some(failure) = self.load.take_phase().failed.first() {
+            self.verdict.require(&format!("a call between steps: {failure}"), false);
+        }
+    }
+
+    /// Adds a node and waits until it has its share.
+    fn join(&mut self, name: &str) -> Phase {
+        let nth = self.cluster.nodes.len();
+        let (started, step) = (Instant::now(), format!("{name} joins"));
+        self.start_phase();
+        self.cluster.add(self.env.node(&format!("node-{nth}")), &FLAGS);
+        self.wait_balanced(&step, started);
+        let phase = self.finish_step(&step, started);
 
         let (nodes, ring) = (self.cluster.live().count(), self.cluster.ring().unwrap());
-        let values = (self.held.acknowledged.len() * VALUE) as u64 + self.calling.written();
+        let values =
+            (self.preloaded.acknowledged.len() * VALUE_BYTES) as u64 + self.load.written_bytes();
         let share = u64::from(ring.replication_factor) * values / nodes as u64;
-        let received = self.cluster.seats[nth].status().unwrap().snapshot_bytes_received;
-        println!("  it was sent {} MiB; its share is {} MiB", received / MIB, share / MIB);
-        let part = received as f64 / share as f64;
-        self.verdict.at_most(&format!("bytes sent while {step}, of its share"), part, 1.25);
-        // Else it came out of the logs, and nothing is said about snapshots.
-        self.verdict.at_least(&format!("bytes sent while {step}, of its share"), part, 0.5);
+        let received = self.cluster.nodes[nth].status().unwrap().snapshot_bytes_received;
+        println!("  the node received {} MiB; its share is {} MiB", received / MIB, share / MIB);
+        let fraction = received as f64 / share as f64;
+        self.verdict.at_most(&format!("bytes sent while {step} / its share"), fraction, 1.25);
+        // Otherwise the node caught up from the logs, and snapshots were not measured.
+        self.verdict.require("snapshots carried at least half of the share", fraction >= 0.5);
         self.check();
         phase
     }
 
-    /// A node leaves; its process ends by itself.
+    /// Makes a node leave and waits for its process to exit.
     fn leave(&mut self, nth: usize) {
-        let begun = Instant::now();
-        self.calling.phase();
+        let started = Instant::now();
+        self.start_phase();
         self.cluster.leave(nth).unwrap();
-        eventually(PATIENCE, "it to be gone", || {
-            self.progress("one leaves", begun);
-            if self.cluster.seats[nth].is_running() { Err("it is still there") } else { Ok(()) }
+        eventually(TIMEOUT, "the node to exit", || {
+            self.progress("a node leaves", started);
+            if self.cluster.nodes[nth].is_running() { Err("still running") } else { Ok(()) }
         });
-        let exit = self.cluster.seats[nth].wait_exit(PATIENCE);
-        println!("  its process ended after {:.1?}: {}", begun.elapsed(), exit.status);
-        let in_order = f64::from(u8::from(exit.status.success()));
-        self.verdict.at_least("processes that ended in order when they left", in_order, 1.0);
-        self.watch("one leaves", begun);
-        self.end("one leaves", begun);
+        let exit = self.cluster.nodes[nth].wait_exit(TIMEOUT);
+        println!("  the node exited after {:.1?}: {}", started.elapsed(), exit.status);
+        self.verdict.require("the leaving node exited cleanly", exit.status.success());
+        self.wait_balanced("a node leaves", started);
+        self.finish_step("a node leaves", started);
         self.check();
     }
 
-    /// A node is killed, and given up after 3 s.
-    fn die(&mut self, nth: usize) {
+    /// Kills a node, which is declared dead after 3 s.
+    fn kill(&mut self, nth: usize) {
         self.cluster.tune(Retune { dead_node_timeout_ms: Some(3000), ..Retune::default() });
-        self.calling.phase();
-        let begun = Instant::now();
-        self.cluster.seats[nth].kill();
-        eventually(PATIENCE, "it to be given up", || match self.cluster.load_of(nth)? {
-            Some(node) if node.state == "dead" => Ok(()),
-            node => Err(format!("{node:?}")),
+        self.start_phase();
+        let started = Instant::now();
+        self.cluster.nodes[nth].kill();
+        eventually(TIMEOUT, "the node to be declared dead", || {
+            match self.cluster.load_of(nth)? {
+                Some(node) if node.state == "dead" => Ok(()),
+                node => Err(format!("{node:?}")),
+            }
         });
-        println!("  it was given up after {:.1?}", begun.elapsed());
-        self.watch("one dies", begun);
-        self.end("one dies", begun);
-        let lacking = self.cluster.live().map(|seat| seat.status().unwrap().under_replicated);
-        let lacking = lacking.max().unwrap_or(0) as f64;
-        self.verdict.at_most("partitions that lack a replica after a death", lacking, 0.0);
+        println!("  declared dead after {:.1?}", started.elapsed());
+        self.wait_balanced("a node dies", started);
+        self.finish_step("a node dies", started);
+        let counts = self.cluster.live().map(|spec| spec.status().unwrap().under_replicated);
+        let max = counts.max().unwrap_or(0) as f64;
+        self.verdict.require_at_most("under-replicated partitions after repair", max, 0.0);
         self.check();
     }
 
-    /// Waits until the cluster is at rest and even, and says how far it is every second.
-    fn watch(&self, step: &str, begun: Instant) {
-        eventually(PATIENCE, "replicas and leaders to be spread evenly", || {
-            self.progress(step, begun);
-            self.cluster.even()
+    /// Waits until the cluster is balanced, printing progress every second.
+    fn wait_balanced(&self, step: &str, started: Instant) {
+        eventually(TIMEOUT, "replicas and leaders to be spread evenly", || {
+            self.progress(step, started);
+            self.cluster.balanced()
         });
     }
 
-    fn progress(&self, step: &str, begun: Instant) {
+    fn progress(&self, step: &str, started: Instant) {
         thread_local!(static NEXT: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
-        let second = begun.elapsed().as_secs();
+        let second = started.elapsed().as_secs();
         if NEXT.replace(second) == second {
             return;
         }
         let Ok(ring) = self.cluster.ring() else { return };
         let bytes: u64 = ring.moves.iter().map(|step| step.bytes).sum();
         let sent: u64 = ring.moves.iter().map(|step| step.sent).sum();
-        let held = ring.nodes.iter().map(|node| format!("{}/{}", node.replicas, node.target));
+        let replicas = ring.nodes.iter().map(|node| format!("{}/{}", node.replicas, node.target));
         println!(
-            "  {second:>3} s {step}: {} moves under way, {} of {} MiB sent; replicas {}",
+            "  {second:>3} s {step}: {} moves in flight, {} of {} MiB sent; replicas {}",
             ring.moves.len(),
             sent / MIB,
             bytes / MIB,
-            held.collect::<Vec<_>>().join(" ")
+            replicas.collect::<Vec<_>>().join(" ")
         );
     }
 
-    fn end(&mut self, step: &str, begun: Instant) -> Phase {
-        let took = begun.elapsed().as_secs_f64();
-        let phase = self.calling.phase();
+    fn finish_step(&mut self, step: &str, started: Instant) -> Phase {
+        let elapsed = started.elapsed().as_secs_f64();
+        let phase = self.load.take_phase();
         print(step, &phase);
         for failed in phase.failed.iter().take(5) {
             println!("    {failed}");
         }
-        self.verdict.at_most(&format!("seconds until all is even when {step}"), took, EVEN);
+        self.verdict.at_most(
+            &format!("seconds to rebalance when {step}"),
+            elapsed,
+            REBALANCE_SECONDS,
+        );
         let failed = phase.failed.len() as f64;
-        self.verdict.at_most(&format!("calls that failed when {step}"), failed, 0.0);
+        self.verdict.require_at_most(&format!("failed calls when {step}"), failed, 0.0);
         phase
     }
 
-    /// Reads everything through one of the nodes.
+    /// Verifies all written data.
     fn check(&mut self) {
-        let client = patient(&self.cluster.live_endpoints());
-        for ledger in [&self.held, &self.calling.ledger()] {
-            let outcome = ledger.check(&client);
-            let wrong = f64::from(u8::from(outcome.is_err()));
-            if let Err(why) = outcome {
-                println!("  {why}");
+        let client = retrying_client(&self.cluster.live_endpoints());
+        for write_log in [&self.preloaded, &self.load.write_log()] {
+            let outcome = write_log.check(&client);
+            self.verdict.require("all data is intact", outcome.is_ok());
+            if let Err(error) = outcome {
+                println!("  {error}");
             }
-            self.verdict.at_most("checks of all data that found something", wrong, 0.0);
         }
     }
 }
 
 fn print(when: &str, phase: &Phase) {
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|fraction| phase.latencies.quantile(fraction));
+    let (calls, failed) = (phase.latencies.count(), phase.failed.len());
     println!(
-        "{when}: p50 {:.2?}, p99 {:.2?}, max {:.2?} of {} calls; {} failed",
-        phase.latencies.quantile(0.5),
-        phase.latencies.quantile(0.99),
-        phase.latencies.quantile(1.0),
-        phase.latencies.count(),
-        phase.failed.len()
+        "{when}: p50 {p50:.2?}, p99 {p99:.2?}, max {max:.2?} of {calls} calls; {failed} failed"
     );
 }

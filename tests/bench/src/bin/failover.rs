@@ -2,7 +2,7 @@
 //!
 //! Each partition has one sequential writer. Nodes are killed and restarted in turn. The longest gap between
 //! acknowledged writes is recorded per kill and partition, separately for partitions that the victim led. The
-//! nodes are then frozen with SIGSTOP in turn, and at last stopped gracefully, and the slowest write is recorded.
+//! nodes are then frozen with SIGSTOP in turn, and finally stopped gracefully, and the slowest write is recorded.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, clippy::indexing_slicing)]
 
@@ -15,30 +15,29 @@ use std::time::{Duration, Instant};
 
 use bench::Verdict;
 use clap::Parser;
-use cluster::{Cluster, Seat, Stage, eventually};
+use cluster::{Cluster, TestEnv, TestNode, eventually};
 use kvcore::api::{CallOptions, Client, ClientOptions, PartitionId};
 use kvcore::types::Token;
 use parking_lot::Mutex;
 
 const NODES: usize = 3;
-/// How long anything may take before the run is given up.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Acknowledged writes by which a partition counts as going on again.
-const ON: usize = 10;
+/// Acknowledged writes after which a partition counts as recovered.
+const RECOVERY_WRITES: usize = 10;
 
-/// Measures for how long writes stop.
+/// Measures write unavailability during failover.
 #[derive(Parser)]
 struct CommandLine {
-    /// Kills
+    /// Number of kills with SIGKILL
     #[arg(long, default_value_t = 60)]
     kills: usize,
-    /// Times that a node is frozen with SIGSTOP
+    /// Number of freezes with SIGSTOP
     #[arg(long, default_value_t = 10)]
     freezes: usize,
-    /// Times that a node is asked to end
+    /// Number of graceful stops with SIGTERM
     #[arg(long, default_value_t = 10)]
     stops: usize,
-    /// Partitions
+    /// Number of partitions
     #[arg(long, default_value_t = 64)]
     partitions: u16,
     /// Milliseconds between two writes of a partition
@@ -49,13 +48,13 @@ struct CommandLine {
 /// A write that was acknowledged.
 #[derive(Clone, Copy)]
 struct Write {
-    begun: Instant,
+    started: Instant,
     acknowledged: Instant,
 }
 
 impl Write {
-    fn took(&self) -> Duration {
-        self.acknowledged - self.begun
+    fn elapsed(&self) -> Duration {
+        self.acknowledged - self.started
     }
 }
 
@@ -67,181 +66,179 @@ struct Load {
 
 struct Shared {
     client: Client,
-    every: Duration,
+    interval: Duration,
     stop: AtomicBool,
-    /// Of each partition, what was acknowledged lately.
+    /// Recent acknowledged writes, by partition.
     writes: Vec<Mutex<Vec<Write>>>,
     failed: Mutex<Vec<String>>,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
+    let args = CommandLine::parse();
     let mut verdict = Verdict::default();
-    kills(&line, &mut verdict);
-    freezes(&line, &mut verdict);
-    stops(&line, &mut verdict);
+    kills(&args, &mut verdict);
+    freezes(&args, &mut verdict);
+    stops(&args, &mut verdict);
     verdict.code()
 }
 
 /// Runs numbered faults under load, and returns how many writes failed. The cluster is replaced when each node has
-/// had one, because leaderships return ever later to a node that fails repeatedly.
+/// had one, because distkv backs off from returning leadership to a node that fails repeatedly.
+///
+/// `fault` also gets the partitions that its victim, node `nth % NODES`, leads.
 fn each_fault(
-    line: &CommandLine,
+    args: &CommandLine,
     count: usize,
-    mut fault: impl FnMut(usize, &mut Cluster, &Load),
+    mut fault: impl FnMut(usize, &BTreeSet<PartitionId>, &mut Cluster, &Load),
 ) -> usize {
     let rounds = (0..count).step_by(NODES).map(|first| {
-        let stage = Stage::new();
-        let mut cluster =
-            Cluster::of(&stage, NODES, &[&format!("--partitions={}", line.partitions)]);
+        let env = TestEnv::new();
+        let mut cluster = Cluster::of(&env, NODES, &[&format!("--partitions={}", args.partitions)]);
         // With the default timeout, so that a write fails when it would for a user.
         let client =
             Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
-        let load = Load::start(client, line.partitions, Duration::from_millis(line.every));
-        cluster.wait_even(TIMEOUT);
-        load.wait_until_all_go_on(Instant::now());
-        (first..count).take(NODES).for_each(|nth| fault(nth, &mut cluster, &load));
+        let load = Load::start(client, args.partitions, Duration::from_millis(args.every));
+        cluster.wait_balanced(TIMEOUT);
+        load.wait_for_recovery(Instant::now());
+        for nth in (first..count).take(NODES) {
+            let led = cluster.nodes[nth % NODES].led_partitions().unwrap();
+            assert!(!led.is_empty(), "the victim leads no partition");
+            load.reset();
+            fault(nth, &led, &mut cluster, &load);
+        }
         load.failed()
     });
     rounds.sum()
 }
 
-fn kills(line: &CommandLine, verdict: &mut Verdict) {
-    let (mut own, mut each, mut others, mut back) = (vec![], vec![], vec![], vec![]);
-    let failed = each_fault(line, line.kills, |nth, cluster, load| {
+fn kills(args: &CommandLine, verdict: &mut Verdict) {
+    let (mut worst_gaps, mut all_gaps, mut others, mut restarts) = (vec![], vec![], vec![], vec![]);
+    let failed = each_fault(args, args.kills, |nth, led, cluster, load| {
         let victim = nth % NODES;
-        let led = cluster.seats[victim].led().unwrap();
-        assert!(!led.is_empty(), "the victim leads");
-        load.forget();
         let killed = Instant::now();
-        cluster.seats[victim].kill();
-        load.wait_until_all_go_on(killed);
+        cluster.nodes[victim].kill();
+        load.wait_for_recovery(killed);
         let gaps = load.gaps(killed);
-        let longest = |of: &dyn Fn(&PartitionId) -> bool| {
-            let gaps = gaps.iter().filter(|(partition, _)| of(partition));
+        let longest = |filter: &dyn Fn(&PartitionId) -> bool| {
+            let gaps = gaps.iter().filter(|(partition, _)| filter(partition));
             gaps.map(|(_, gap)| *gap).max().unwrap_or_default()
         };
-        own.push(longest(&|partition| led.contains(partition)));
+        worst_gaps.push(longest(&|partition| led.contains(partition)));
         others.push(longest(&|partition| !led.contains(partition)));
-        each.extend(gaps.iter().filter(|(one, _)| led.contains(one)).map(|(_, gap)| *gap));
+        all_gaps.extend(
+            gaps.iter().filter(|(partition, _)| led.contains(partition)).map(|(_, gap)| *gap),
+        );
 
-        load.forget();
+        load.reset();
         let started = Instant::now();
-        give_back(cluster, victim, &led);
-        back.push(load.gaps(started).into_iter().map(|(_, gap)| gap).max().unwrap_or_default());
+        restart(cluster, victim, led);
+        restarts.push(load.gaps(started).into_iter().map(|(_, gap)| gap).max().unwrap_or_default());
         println!(
             "  kill {:>2} of {}: {} partitions stopped for {:.2?} at worst, the others for {:.2?}",
             nth + 1,
-            line.kills,
+            args.kills,
             led.len(),
-            own[nth],
+            worst_gaps[nth],
             others[nth]
         );
     });
-    if line.kills == 0 {
+    if args.kills == 0 {
         return;
     }
-    println!("for how long writes stopped:");
-    show("partitions led by the victim, the worst of each kill", &mut own);
-    show("partitions led by the victim, each", &mut each);
-    show("partitions led elsewhere, the worst of each kill", &mut others);
-    show("any, while the victim came back", &mut back);
-    verdict.at_most("seconds of 95 in 100 kills", at(&own, 0.95).as_secs_f64(), 2.0);
-    verdict.at_most("seconds of the worst kill", at(&own, 1.0).as_secs_f64(), 3.0);
-    verdict.at_most("seconds of partitions led elsewhere", at(&others, 1.0).as_secs_f64(), 1.0);
-    verdict.at_most("writes that failed", failed as f64, 0.0);
+    println!("write unavailability:");
+    let (p95, max) = show("partitions led by the victim, the worst of each kill", &mut worst_gaps);
+    show("partitions led by the victim, each", &mut all_gaps);
+    let (_, others) = show("partitions led elsewhere, the worst of each kill", &mut others);
+    show("all partitions, during the victim's restart", &mut restarts);
+    verdict.require_at_most("p95 failover after a kill, s", p95, 2.0);
+    verdict.at_most("longest failover after a kill, s", max, 3.0);
+    verdict.at_most("longest pause of other partitions, s", others, 1.0);
+    verdict.require_at_most("failed writes", failed as f64, 0.0);
 }
 
-fn freezes(line: &CommandLine, verdict: &mut Verdict) {
+fn freezes(args: &CommandLine, verdict: &mut Verdict) {
     let mut longest = vec![];
-    let failed = each_fault(line, line.freezes, |nth, cluster, load| {
+    let failed = each_fault(args, args.freezes, |nth, led, cluster, load| {
         let victim = nth % NODES;
-        let led = cluster.seats[victim].led().unwrap();
-        assert!(!led.is_empty(), "the victim leads");
-        load.forget();
         let frozen = Instant::now();
-        cluster.seats[victim].pause();
-        load.wait_until_all_go_on(Instant::now());
+        cluster.nodes[victim].pause();
+        load.wait_for_recovery(Instant::now());
         longest.push(load.gaps(frozen).into_iter().map(|(_, gap)| gap).max().unwrap_or_default());
         println!(
             "  freeze {:>2} of {}: writes stopped for {:.2?}",
             nth + 1,
-            line.freezes,
+            args.freezes,
             longest[nth]
         );
-        cluster.seats[victim].wake();
-        wait_for_leaders(cluster, victim, &led);
+        cluster.nodes[victim].resume();
+        wait_for_leaders(cluster, victim, led);
     });
-    if line.freezes == 0 {
+    if args.freezes == 0 {
         return;
     }
-    show("the longest pause of each freeze", &mut longest);
-    verdict.at_most("seconds of the worst freeze", at(&longest, 1.0).as_secs_f64(), 2.2);
-    verdict.at_most("writes that failed", failed as f64, 0.0);
+    let (_, max) = show("the longest pause of each freeze", &mut longest);
+    verdict.at_most("longest failover after a freeze, s", max, 2.2);
+    verdict.require_at_most("failed writes", failed as f64, 0.0);
 }
 
-fn stops(line: &CommandLine, verdict: &mut Verdict) {
-    let (mut ends, mut back) = (vec![], vec![]);
-    let failed = each_fault(line, line.stops, |nth, cluster, load| {
+fn stops(args: &CommandLine, verdict: &mut Verdict) {
+    let (mut shutdowns, mut restarts) = (vec![], vec![]);
+    let failed = each_fault(args, args.stops, |nth, led, cluster, load| {
         let victim = nth % NODES;
-        let led = cluster.seats[victim].led().unwrap();
-        assert!(!led.is_empty(), "the victim leads");
-        load.forget();
-        let asked = Instant::now();
-        let exit = cluster.seats[victim].ask_to_end("TERM");
+        let signalled = Instant::now();
+        let exit = cluster.nodes[victim].stop("TERM");
         assert_eq!(exit.status.code(), Some(0), "{exit:?}");
-        let ended = asked.elapsed();
-        load.wait_until_all_go_on(Instant::now());
+        let ended = signalled.elapsed();
+        load.wait_for_recovery(Instant::now());
         let (partition, longest) = load.longest();
-        ends.push(longest.took());
+        shutdowns.push(longest.elapsed());
 
-        load.forget();
-        give_back(cluster, victim, &led);
-        back.push(load.longest().1.took());
+        load.reset();
+        restart(cluster, victim, led);
+        restarts.push(load.longest().1.elapsed());
         println!(
-            "  stop {:>2} of {}: ended in {ended:.2?}; the longest write took {:.2?}, to partition \
-             {partition}, {} by who ended, from {:.2?} on; {:.2?} while it came back",
+            "  stop {:>2} of {}: exited in {ended:.2?}; the longest write took {:.2?}, to partition \
+             {partition}, {} by the victim, starting at {:.2?}; {:.2?} during the restart",
             nth + 1,
-            line.stops,
-            ends[nth],
+            args.stops,
+            shutdowns[nth],
             if led.contains(&partition) { "led" } else { "not led" },
-            longest.begun.saturating_duration_since(asked),
-            back[nth]
+            longest.started.saturating_duration_since(signalled),
+            restarts[nth]
         );
     });
-    if line.stops == 0 {
+    if args.stops == 0 {
         return;
     }
     println!("the longest write:");
-    show("while a node ended because it was asked to", &mut ends);
-    show("while it came back", &mut back);
-    verdict.at_most("seconds of the longest write", at(&ends, 1.0).as_secs_f64(), 0.5);
-    // To come back is to be given back what one led: nobody is to wait for an election.
-    let back = at(&back, 1.0).as_secs_f64();
-    verdict.at_most("seconds of the longest write while a node comes back", back, 0.7);
-    verdict.at_most("writes that failed", failed as f64, 0.0);
+    let (_, shutdowns) = show("during a graceful stop", &mut shutdowns);
+    let (_, restarts) = show("during the restart", &mut restarts);
+    verdict.at_most("longest write during a stop, s", shutdowns, 0.5);
+    // Leadership is transferred back after a restart, so no write should wait for an election.
+    verdict.at_most("longest write during a restart, s", restarts, 0.7);
+    verdict.require_at_most("failed writes", failed as f64, 0.0);
 }
 
-/// Starts the victim again, and waits until it has been given back as much to lead.
-fn give_back(cluster: &mut Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
-    cluster.seats[victim].start();
+/// Restarts the victim and waits until it regains its share of leaders.
+fn restart(cluster: &mut Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
+    cluster.nodes[victim].start();
     wait_for_leaders(cluster, victim, led);
 }
 
 fn wait_for_leaders(cluster: &Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
-    cluster.wait_even(TIMEOUT);
-    let seat: &Seat = &cluster.seats[victim];
-    eventually(TIMEOUT, "it to lead as much as before", || match seat.led()?.len() {
+    cluster.wait_balanced(TIMEOUT);
+    let spec: &TestNode = &cluster.nodes[victim];
+    eventually(TIMEOUT, "the node to regain its leaders", || match spec.led_partitions()?.len() {
         now if now * 10 >= led.len() * 9 => Ok(()),
         now => Err(format!("{now} of {}", led.len())),
     });
 }
 
 impl Load {
-    fn start(client: Client, partitions: u16, every: Duration) -> Load {
+    fn start(client: Client, partitions: u16, interval: Duration) -> Load {
         let shared = Arc::new(Shared {
             client,
-            every,
+            interval,
             stop: AtomicBool::new(false),
             writes: (0..partitions).map(|_| Mutex::default()).collect(),
             failed: Mutex::default(),
@@ -253,8 +250,8 @@ impl Load {
         Load { writers: writers.collect(), shared }
     }
 
-    /// Forgets all writes but the last of each partition.
-    fn forget(&self) {
+    /// Discards all recorded writes except each partition's last.
+    fn reset(&self) {
         for writes in &self.shared.writes {
             let mut writes = writes.lock();
             let all = writes.len();
@@ -262,24 +259,24 @@ impl Load {
         }
     }
 
-    /// Waits until every partition takes writes that were begun after that moment.
-    fn wait_until_all_go_on(&self, since: Instant) {
-        eventually(TIMEOUT, "every partition to take writes", || {
-            let stand = |writes: &&Mutex<Vec<Write>>| {
-                writes.lock().iter().filter(|write| write.begun > since).count() < ON
+    /// Waits until every partition acknowledges writes that started after `since`.
+    fn wait_for_recovery(&self, since: Instant) {
+        eventually(TIMEOUT, "every partition to accept writes", || {
+            let is_stalled = |writes: &&Mutex<Vec<Write>>| {
+                writes.lock().iter().filter(|write| write.started > since).count() < RECOVERY_WRITES
             };
-            match self.shared.writes.iter().filter(stand).count() {
+            match self.shared.writes.iter().filter(is_stalled).count() {
                 0 => Ok(()),
-                standing => Err(format!("{standing} stand still; {:?}", self.shared.failed.lock())),
+                stalled => Err(format!("{stalled} are stalled; {:?}", self.shared.failed.lock())),
             }
         });
     }
 
-    /// The longest time since that moment in which a partition acknowledged nothing.
+    /// Each partition's longest gap between acknowledgements after `since`.
     fn gaps(&self, since: Instant) -> Vec<(PartitionId, Duration)> {
         let longest = |writes: &Mutex<Vec<Write>>| {
             let writes = writes.lock();
-            // The last one before that moment began the pause that it falls into.
+            // The gap that contains `since` starts at the preceding acknowledgement.
             let before = writes.iter().rfind(|write| write.acknowledged <= since);
             let mut last = before.map_or(since, |write| write.acknowledged);
             let mut longest = Duration::ZERO;
@@ -292,17 +289,17 @@ impl Load {
         (0..).map(PartitionId).zip(self.shared.writes.iter().map(longest)).collect()
     }
 
-    /// The partition whose write took longest, when that write was begun, and how long it took.
+    /// The slowest write and its partition.
     fn longest(&self) -> (PartitionId, Write) {
         let longest = |(partition, writes): (PartitionId, &Mutex<Vec<Write>>)| {
-            let longest = writes.lock().iter().copied().max_by_key(Write::took)?;
+            let longest = writes.lock().iter().copied().max_by_key(Write::elapsed)?;
             Some((partition, longest))
         };
         let all = (0..).map(PartitionId).zip(&self.shared.writes).filter_map(longest);
-        all.max_by_key(|(_, write)| write.took()).expect("every partition has a write")
+        all.max_by_key(|(_, write)| write.elapsed()).expect("every partition has a write")
     }
 
-    /// How many writes failed; some of them are printed.
+    /// Counts the failed writes and prints the first few.
     fn failed(&self) -> usize {
         let failed = self.shared.failed.lock();
         failed.iter().take(5).for_each(|failed| println!("  {failed}"));
@@ -322,15 +319,15 @@ impl Drop for Load {
 impl Shared {
     fn write(&self, partition: PartitionId) {
         let all = self.writes.len() as u16;
-        let in_it = |key: &String| Token::of(key.as_bytes()).partition(all) == partition;
-        let key = (0..).map(|nth: u64| format!("key-{nth}")).find(in_it).unwrap();
+        let in_partition = |key: &String| Token::of(key.as_bytes()).partition(all) == partition;
+        let key = (0..).map(|nth: u64| format!("key-{nth}")).find(in_partition).unwrap();
         while !self.stop.load(Ordering::SeqCst) {
-            let begun = Instant::now();
+            let started = Instant::now();
             let put =
                 self.client.put(key.clone().into(), vec![7; 64].into(), CallOptions::default());
             match put.wait() {
                 Ok(_) => {
-                    let write = Write { begun, acknowledged: Instant::now() };
+                    let write = Write { started, acknowledged: Instant::now() };
                     self.writes[usize::from(partition.0)].lock().push(write);
                 }
                 Err(error) => {
@@ -338,19 +335,21 @@ impl Shared {
                     self.failed.lock().push(failed);
                 }
             }
-            thread::sleep(self.every.saturating_sub(begun.elapsed()));
+            thread::sleep(self.interval.saturating_sub(started.elapsed()));
         }
     }
 }
 
-/// What that part of the figures, in order, stays within: the nearest rank.
-fn at(sorted: &[Duration], part: f64) -> Duration {
-    let rank = (sorted.len() as f64 * part).ceil() as usize;
+/// The nearest-rank quantile.
+fn quantile(sorted: &[Duration], fraction: f64) -> Duration {
+    let rank = (sorted.len() as f64 * fraction).ceil() as usize;
     sorted[rank.clamp(1, sorted.len()) - 1]
 }
 
-fn show(what: &str, figures: &mut [Duration]) {
-    figures.sort_unstable();
-    let [half, most, worst] = [0.5, 0.95, 1.0].map(|part| at(figures, part));
-    println!("  {what}: p50 {half:.2?}, p95 {most:.2?}, max {worst:.2?} of {}", figures.len());
+/// Prints the distribution, and returns its p95 and maximum in seconds.
+fn show(label: &str, samples: &mut [Duration]) -> (f64, f64) {
+    samples.sort_unstable();
+    let [p50, p95, worst] = [0.5, 0.95, 1.0].map(|fraction| quantile(samples, fraction));
+    println!("  {label}: p50 {p50:.2?}, p95 {p95:.2?}, max {worst:.2?} of {}", samples.len());
+    (p95.as_secs_f64(), worst.as_secs_f64())
 }

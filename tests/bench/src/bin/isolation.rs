@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bench::turns::start;
 use bench::{Latencies, Verdict};
 use clap::{Parser, ValueEnum};
-use cluster::{Authority, Seat, Stage, binary, distkv, peak_memory};
+use cluster::{Authority, TestEnv, TestNode, binary, distkv, peak_memory};
 use futures::future::join_all;
 use kvcore::api::{Bytes, CallOptions, Change, Client, Settings, WatchOptions};
 use kvcore::rpc::message::coordination_client::CoordinationClient;
@@ -22,8 +22,8 @@ use tonic::transport::Channel;
 const MEMORY_LIMIT: &str = "--memory-limit=128MiB";
 /// The documented bound for that limit, with 64 MiB of replicated tables.
 const BOUND_MIB: f64 = 576.0;
-const ALONE: Duration = Duration::from_secs(6);
-const BESIDE: Duration = Duration::from_secs(18);
+const BASELINE: Duration = Duration::from_secs(6);
+const CONTENDED: Duration = Duration::from_secs(18);
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
@@ -43,7 +43,7 @@ enum Caller {
     ClosedClients,
     /// Writes keys of 16 KB that differ only at the end.
     LongKeys,
-    /// A read-only user that watches ever new prefixes.
+    /// A read-only user that keeps watching new prefixes.
     Subscriptions,
     /// A read-only user that runs slow transactions over the light user's keys.
     Reservations,
@@ -64,23 +64,24 @@ struct Run {
 fn main() -> ExitCode {
     let (named, mut verdict) = (CommandLine::parse().callers, Verdict::default());
     for &caller in if named.is_empty() { Caller::value_variants() } else { &named } {
-        let stage = Stage::new();
-        let (run, nodes) = Run::start(&stage, caller);
+        let env = TestEnv::new();
+        let (run, nodes) = Run::start(&env, caller);
         let measure = |time| Runtime::new().unwrap().block_on(run.light_user(time));
-        let (alone, _) = measure(ALONE);
-        let (beside, failed) = std::thread::scope(|scope| {
-            let heavy = async || drop(tokio::time::timeout(BESIDE, run.misbehave()).await);
+        let (baseline, _) = measure(BASELINE);
+        let (contended, failed) = std::thread::scope(|scope| {
+            let heavy = async || drop(tokio::time::timeout(CONTENDED, run.misbehave()).await);
             scope.spawn(move || Runtime::new().unwrap().block_on(heavy()));
-            measure(BESIDE)
+            measure(CONTENDED)
         });
-        let [before, after] = [&alone, &beside].map(|it| it.quantile(0.99).as_secs_f64() * 1e3);
-        let [usual, rate] = [alone.count() / ALONE.as_secs(), beside.count() / BESIDE.as_secs()];
+        let [before, after] = [&baseline, &contended].map(|it| it.quantile_ms(0.99));
+        let [baseline_rate, rate] =
+            [baseline.count() / BASELINE.as_secs(), contended.count() / CONTENDED.as_secs()];
         println!("{caller:?} made {:?} calls, of which {:?} failed", run.calls, run.failed);
-        println!("light user: p99 {before:.1} -> {after:.1} ms, {usual} -> {rate} calls/s");
+        println!("light user: p99 {before:.1} -> {after:.1} ms, {baseline_rate} -> {rate} calls/s");
         let peak = nodes.iter().map(|node| peak_memory(node.pid())).max().unwrap();
-        verdict.at_most("failed calls", failed.into(), 0.0);
-        verdict.at_most("peak memory of a node, MiB", (peak >> 20) as f64, BOUND_MIB);
-        verdict.at_most("p99, times undisturbed", after / before, 5.0);
+        verdict.require_at_most("failed calls", failed.into(), 0.0);
+        verdict.require_at_most("peak memory of a node, MiB", (peak >> 20) as f64, BOUND_MIB);
+        verdict.at_most("p99, relative to the baseline", after / before, 5.0);
     }
     verdict.code()
 }
@@ -90,22 +91,22 @@ fn key(n: u64) -> Bytes {
 }
 
 impl Caller {
-    /// These run without access control, as a connection. The others are users.
+    /// gRPC callers run without access control and are identified by connection. The others authenticate as users.
     fn uses_grpc(self) -> bool {
         matches!(self, Caller::UnreadWatches | Caller::TooManyItems)
     }
 }
 
 impl Run {
-    fn start(stage: &Stage, caller: Caller) -> (Run, Vec<Seat>) {
-        let (tls, root) = (Authority::new(stage.path()).node_flag(), stage.path().join("root"));
+    fn start(env: &TestEnv, caller: Caller) -> (Run, Vec<TestNode>) {
+        let (tls, root) = (Authority::new(env.path()).node_flag(), env.path().join("root"));
         let (root, mut flags, mut settings) =
             (root.to_str().unwrap(), vec![MEMORY_LIMIT], Settings::default());
         if !caller.uses_grpc() {
             settings.set("tls_dir", root).unwrap();
             flags.push(&tls);
         }
-        let (admin, nodes) = start(stage, "node", binary(), &flags, &settings);
+        let (admin, nodes) = start(env, "node", binary(), &flags, &settings);
         for batch in 0..30 {
             let put = |n| Change::Put {
                 key: format!("data/{batch}/{n}").into(),
@@ -119,12 +120,8 @@ impl Run {
         let user = |name: &str, permission: &str| {
             let mut settings = settings.clone();
             if !caller.uses_grpc() {
-                let run = |words: &[&str]| {
-                    distkv(
-                        &[words, &["--tls-dir", root, "--endpoints", &nodes[0].address]].concat(),
-                    )
-                    .ok()
-                };
+                let connection = ["--tls-dir", root, "--endpoints", &nodes[0].address];
+                let run = |words: &[&str]| distkv(&[words, &connection[..]].concat()).ok();
                 run(&["role", "add", name]);
                 run(&["role", "grant", name, permission, "app/"]);
                 run(&["user", "add", name, "--role", name]);
@@ -134,14 +131,8 @@ impl Run {
             settings
         };
         let light = user("light", "readwrite").connect(&nodes[0].address).wait().unwrap();
-        let heavy = user(
-            "heavy",
-            if matches!(caller, Caller::ClosedClients | Caller::LongKeys) {
-                "write"
-            } else {
-                "read"
-            },
-        );
+        let writes = matches!(caller, Caller::ClosedClients | Caller::LongKeys);
+        let heavy = user("heavy", if writes { "write" } else { "read" });
         let address = nodes[0].address.clone();
         (Run { caller, address, light, heavy, calls: 0.into(), failed: 0.into() }, nodes)
     }
@@ -170,20 +161,20 @@ impl Run {
         };
         let (mut latencies, mut failed, end) = (Latencies::default(), 0, Instant::now() + time);
         while Instant::now() < end {
-            let begun = Instant::now();
+            let started = Instant::now();
             if let Err(error) = call(latencies.count()).await {
                 println!("{error}");
                 failed += 1;
             }
-            latencies.note(begun.elapsed());
+            latencies.record(started.elapsed());
             sleep(Duration::from_millis(2)).await;
         }
         (latencies, failed)
     }
 
-    /// Repeats a call without end, so many at once.
-    async fn repeat(&self, at_once: usize, call: impl AsyncFn(u64) -> Outcome) {
-        join_all((0..at_once).map(async |_| {
+    /// Repeats a call forever at the given concurrency.
+    async fn repeat(&self, concurrency: usize, call: impl AsyncFn(u64) -> Outcome) {
+        join_all((0..concurrency).map(async |_| {
             loop {
                 let outcome = call(self.calls.fetch_add(1, Ordering::Relaxed)).await;
                 self.failed.fetch_add(outcome.is_err().into(), Ordering::Relaxed);
@@ -196,7 +187,7 @@ impl Run {
         let connect = || self.heavy.connect(&self.address);
         let (client, channel) = (connect().await.unwrap(), self.channel());
         let open = parking_lot::Mutex::new(Vec::new());
-        let at_once = match self.caller {
+        let concurrency = match self.caller {
             Caller::UnreadWatches | Caller::TooManyItems | Caller::ClosedClients => 1,
             Caller::LongKeys | Caller::Subscriptions | Caller::Reservations => 4,
             Caller::Watchers => 100,
@@ -248,6 +239,6 @@ impl Run {
             }
             Ok(())
         };
-        self.repeat(at_once, call).await;
+        self.repeat(concurrency, call).await;
     }
 }

@@ -24,43 +24,42 @@ use kvcore::wal::{Log, Options, Position, Record, Tag, Wal};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
-/// Groups, each with a log of its own.
 const GROUPS: u16 = 64;
-/// Entries that a group makes durable together.
+/// Entries per sync of a group.
 const BATCH: u64 = 256;
-/// Bytes of an entry.
+/// Bytes per entry.
 const PAYLOAD: usize = 256;
-/// Entries between two times that a group drops its oldest, and what it keeps then.
-const TRIM: u64 = 4096;
+/// After this many entries, a group purges all but the last `KEEP`.
+const PURGE_INTERVAL: u64 = 4096;
 const KEEP: u64 = 1024;
 
-/// Compares ways to keep a log.
+/// Compares log implementations.
 #[derive(Parser)]
 struct CommandLine {
-    /// Seconds for each way, in each of three turns
+    /// Seconds per implementation in each of three turns
     #[arg(long, default_value_t = 4)]
     seconds: u64,
-    /// Where the logs are written [default: a temporary directory]
+    /// Directory for the logs [default: a temporary directory]
     #[arg(long)]
     dir: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let scratch = match &line.dir {
+    let args = CommandLine::parse();
+    let scratch = match &args.dir {
         Some(dir) => tempfile::tempdir_in(dir),
         None => tempfile::tempdir(),
     }
     .unwrap();
-    let turn = Duration::from_secs(line.seconds);
-    let segments = Segments::open(&scratch.path().join("segments"));
+    let turn = Duration::from_secs(args.seconds);
+    let wal = Wal::open(scratch.path().join("segments").as_path(), Options::default()).unwrap();
     let rocks = Rocks::open(&scratch.path().join("rocks"));
     let mut verdict = Verdict::default();
     println!("entries/s of {PAYLOAD} random bytes, in three turns of {turn:?} each");
     for groups in [1, 4, GROUPS] {
         let (mut ours, mut theirs) = (Tally::default(), Tally::default());
         for _ in 0..3 {
-            ours.time(turn, groups, BATCH, |group| segments.appender(group));
+            ours.time(turn, groups, BATCH, |group| wal_appender(&wal, group));
             theirs.time(turn, groups, BATCH, |group| rocks.appender(group));
         }
         let (ours, theirs) = (ours.rate(), theirs.rate());
@@ -70,26 +69,26 @@ fn main() -> ExitCode {
         );
         if groups == 1 {
             let mut single = Tally::default();
-            single.time(turn, 1, 1, |group| segments.appender(group));
-            println!("   one group, one sync an entry: {:>9.0}", single.rate());
-            verdict.at_least("batches against one sync an entry", ours / single.rate(), 10.0);
+            single.time(turn, 1, 1, |group| wal_appender(&wal, group));
+            println!("   one group, one sync per entry: {:>9.0}", single.rate());
+            verdict.at_least("speedup over one sync per entry", ours / single.rate(), 10.0);
         }
         if groups == GROUPS {
-            verdict.at_least("batches against a log in RocksDB", ours / theirs, 3.0);
+            verdict.at_least("speedup over a log in RocksDB", ours / theirs, 3.0);
         }
     }
-    segments.wal.close().unwrap();
+    wal.close().unwrap();
     verdict.code()
 }
 
 #[derive(Default)]
 struct Tally {
     entries: u64,
-    took: Duration,
+    elapsed: Duration,
 }
 
 impl Tally {
-    /// Has so many groups append for that long, each what its appender appends.
+    /// Appends batches of `entries` from one thread per group for `turn`.
     fn time<A: FnMut(&[Bytes])>(
         &mut self,
         turn: Duration,
@@ -98,7 +97,7 @@ impl Tally {
         appender: impl Fn(u16) -> A + Sync,
     ) {
         let (stop, appended) = (AtomicBool::new(false), AtomicU64::new(0));
-        let began = Instant::now();
+        let started = Instant::now();
         thread::scope(|scope| {
             for group in 0..groups {
                 let (stop, appended, appender) = (&stop, &appended, &appender);
@@ -114,73 +113,62 @@ impl Tally {
             thread::sleep(turn);
             stop.store(true, Ordering::Relaxed);
         });
-        self.took += began.elapsed();
+        self.elapsed += started.elapsed();
         self.entries += appended.load(Ordering::Relaxed);
     }
 
     fn rate(&self) -> f64 {
-        self.entries as f64 / self.took.as_secs_f64()
+        self.entries as f64 / self.elapsed.as_secs_f64()
     }
 }
 
-/// What is appended: parts of a megabyte of noise, so that making them costs nothing.
+/// Slices of a 1 MiB random buffer, so that generating payloads is cheap.
 struct Payloads {
-    noise: Bytes,
-    chance: SmallRng,
+    random_bytes: Bytes,
+    rng: SmallRng,
 }
 
 impl Payloads {
     fn new(seed: u16) -> Payloads {
-        let mut chance = SmallRng::seed_from_u64(seed.into());
-        let mut noise = vec![0; 1 << 20];
-        chance.fill_bytes(&mut noise);
-        Payloads { noise: noise.into(), chance }
+        let mut rng = SmallRng::seed_from_u64(seed.into());
+        let mut random_bytes = vec![0; 1 << 20];
+        rng.fill_bytes(&mut random_bytes);
+        Payloads { random_bytes: random_bytes.into(), rng }
     }
 
     fn next(&mut self, count: u64) -> Vec<Bytes> {
-        let part = || {
-            let at = self.chance.random_range(0..self.noise.len() - PAYLOAD);
-            self.noise.slice(at..at + PAYLOAD)
+        let slice = || {
+            let at = self.rng.random_range(0..self.random_bytes.len() - PAYLOAD);
+            self.random_bytes.slice(at..at + PAYLOAD)
         };
-        std::iter::repeat_with(part).take(count as usize).collect()
+        std::iter::repeat_with(slice).take(count as usize).collect()
     }
 }
 
-/// Logs in segments.
-struct Segments {
-    wal: Wal,
-}
-
-impl Segments {
-    fn open(dir: &Path) -> Segments {
-        Segments { wal: Wal::open(dir, Options::default()).unwrap() }
-    }
-
-    fn appender(&self, group: u16) -> impl FnMut(&[Bytes]) + use<> {
-        let group = GroupId::Partition(PartitionId(group));
-        let log: Log = self.wal.log(Tag { group, replica: ReplicaId(1) }).unwrap();
-        let mut last = log.state().last.map_or(0, |position| position.index);
-        move |payloads: &[Bytes]| {
-            let before = last;
-            let records = payloads.iter().map(|payload| {
-                last += 1;
-                let position = Position { term: 1, index: last };
-                Record { position, kind: 1, payload: payload.clone() }
-            });
-            let (tell, told) = sync_channel(1);
-            log.append(
-                records.collect(),
-                Box::new(move |done| tell.send(done).expect("waited for")),
-            );
-            if before / TRIM != last / TRIM && last > KEEP {
-                log.purge(Position { term: 1, index: last - KEEP }, Box::new(|_| ()));
-            }
-            told.recv().unwrap().unwrap();
+fn wal_appender(wal: &Wal, group: u16) -> impl FnMut(&[Bytes]) + use<> {
+    let group = GroupId::Partition(PartitionId(group));
+    let log: Log = wal.log(Tag { group, replica: ReplicaId(1) }).unwrap();
+    let mut last = log.state().last.map_or(0, |position| position.index);
+    move |payloads: &[Bytes]| {
+        let before = last;
+        let records = payloads.iter().map(|payload| {
+            last += 1;
+            let position = Position { term: 1, index: last };
+            Record { position, kind: 1, payload: payload.clone() }
+        });
+        let (sender, receiver) = sync_channel(1);
+        log.append(
+            records.collect(),
+            Box::new(move |done| sender.send(done).expect("the receiver is waiting")),
+        );
+        if before / PURGE_INTERVAL != last / PURGE_INTERVAL && last > KEEP {
+            log.purge(Position { term: 1, index: last - KEEP }, Box::new(|_| ()));
         }
+        receiver.recv().unwrap().unwrap();
     }
 }
 
-/// Logs in RocksDB: under each group and index its entry, in RocksDB's write-ahead log first.
+/// Logs in RocksDB, keyed by group and index, and synced through RocksDB's WAL.
 struct Rocks {
     database: rocksdb::DB,
     last: Vec<AtomicU64>,
@@ -208,7 +196,7 @@ impl Rocks {
             for (index, payload) in (before + 1..).zip(payloads) {
                 batch.put(key(group, index), payload);
             }
-            if before / TRIM != after / TRIM && after > KEEP {
+            if before / PURGE_INTERVAL != after / PURGE_INTERVAL && after > KEEP {
                 batch.delete_range(key(group, 0), key(group, after - KEEP));
             }
             let mut synced = rocksdb::WriteOptions::default();

@@ -22,30 +22,28 @@ use serde::Serialize;
 
 const REPLICATION_FACTOR: u8 = 3;
 const VNODES: u32 = 64;
-/// Below that many replicas to a node, one more or less is so large a part of what it should have that
-/// a ratio says nothing; and where the bound on loads, a whole number, gets smaller by one, many nodes
-/// are above it at once.
-const ENOUGH: f64 = 10.0;
-/// What is promised: replicas moved over the least possible, and replicas of a node beyond 1.10 times
-/// its share.
-const MOVED: f64 = 1.25;
-const BEYOND: f64 = 1.0;
-/// How often a node asks each other one how it is (`node::liveness`).
+/// Movement is not checked with fewer replicas per node. A single replica then dominates the ratio, and when the
+/// integer load bound drops by one, many nodes exceed it at once.
+const MIN_REPLICAS_PER_NODE: f64 = 10.0;
+/// The guarantees: replicas moved relative to the minimum, and a node's replicas above 1.10 times its share.
+const MAX_MOVED_RATIO: f64 = 1.25;
+const MAX_EXCESS: f64 = 1.0;
+/// The interval of liveness pings to each peer (`node::liveness`).
 const PING: Duration = Duration::from_millis(500);
-/// Memory of an idle replica, in MB: that of openraft, measured at 64 and 256 groups.
+/// openraft's memory per idle replica, measured at 64 and 256 groups.
 const REPLICA_MB: (f64, f64) = (0.2, 0.3);
 
-/// Computes what placement and metadata cost.
+/// Computes placement and metadata costs.
 #[derive(Parser)]
 struct CommandLine {
-    /// Changes of each cluster, every other one a join
+    /// Membership changes per cluster, alternating joins and leaves
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(2..))]
     changes: u16,
-    /// Nodes of the clusters, three at least
+    /// Cluster sizes, at least 3
     #[arg(long, value_delimiter = ',', default_value = "10,100,1000",
           value_parser = clap::value_parser!(u16).range(3..))]
     nodes: Vec<u16>,
-    /// Their partitions
+    /// Partition counts
     #[arg(long, value_delimiter = ',', default_value = "64,256,1024,4096",
           value_parser = clap::value_parser!(u16).range(1..))]
     partitions: Vec<u16>,
@@ -55,78 +53,87 @@ struct CommandLine {
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
+    let args = CommandLine::parse();
     let sizes =
-        line.nodes.iter().flat_map(|nodes| line.partitions.iter().map(move |of| (nodes, of)));
-    let cells: Vec<Cell> = sizes
-        .map(|(nodes, partitions)| Cell::of(usize::from(*nodes), *partitions, line.changes))
+        args.nodes.iter().flat_map(|nodes| args.partitions.iter().map(move |count| (nodes, count)));
+    let rows: Vec<Costs> = sizes
+        .map(|(nodes, partitions)| Costs::compute(usize::from(*nodes), *partitions, args.changes))
         .collect();
-    if line.json {
-        println!("{}", serde_json::to_string_pretty(&cells).unwrap());
-        return if cells.iter().all(Cell::holds) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    if args.json {
+        println!("{}", serde_json::to_string_pretty(&rows).unwrap());
+        return if rows.iter().all(Costs::within_bounds) {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        };
     }
-    print(&cells);
-    let most = |figure: fn(&Cell) -> f64, cells: &mut dyn Iterator<Item = &Cell>| {
-        cells.map(figure).fold(f64::MIN, f64::max)
+    print(&rows);
+    let max = |figure: fn(&Costs) -> f64, rows: &mut dyn Iterator<Item = &Costs>| {
+        rows.map(figure).fold(f64::MIN, f64::max)
     };
-    let moved = most(|cell| cell.moved_over_least, &mut cells.iter().filter(|cell| cell.enough));
-    let beyond = most(|cell| cell.beyond, &mut cells.iter());
+    let moved = max(|row| row.moved_over_minimum, &mut rows.iter().filter(|row| row.enough));
+    let excess = max(|row| row.beyond, &mut rows.iter());
     let mut verdict = Verdict::default();
-    verdict.at_most("replicas moved over the least, where nodes have enough", moved, MOVED);
-    verdict.at_most("replicas of a node beyond 1.10 x its share", beyond, BEYOND);
+    verdict.require_at_most("replicas moved, relative to the minimum", moved, MAX_MOVED_RATIO);
+    verdict.require_at_most("a node's replicas above 1.10 x its share", excess, MAX_EXCESS);
     verdict.code()
 }
 
-/// What a cluster of one size costs.
+/// The costs for one node and partition count.
 #[derive(Serialize)]
-struct Cell {
+struct Costs {
     nodes: usize,
     partitions: u16,
-    /// Replicas of a node on average, and whether that is enough for ratios to mean something.
-    replicas_a_node: f64,
+    /// The mean, and whether it reaches `MIN_REPLICAS_PER_NODE`.
+    #[serde(rename = "replicas_a_node")]
+    replicas_per_node: f64,
     enough: bool,
-    /// The time that a target took, the median of all.
+    /// The median time to compute a target placement.
     join_ms: f64,
     leave_ms: f64,
-    /// All replicas that moved, over what had to: a newcomer's share, what a leaver held.
-    moved_over_least: f64,
-    /// The same at worst, in one change.
+    /// Replicas moved relative to the minimum: a joining node's share, or a leaving node's replicas.
+    #[serde(rename = "moved_over_least")]
+    moved_over_minimum: f64,
+    /// The highest such ratio of a single change.
     moved_at_worst: f64,
-    /// The heaviest node met, over the average, and its replicas beyond 1.10 times that.
+    /// The highest replica count of a node relative to the mean, and its excess over 1.10 times the mean.
     heaviest_over_average: f64,
     beyond: f64,
-    /// The most partitions that a node is to lead, over the average.
+    /// The highest preferred-leader count of a node, relative to the mean.
     leaders_over_average: f64,
-    /// The map: its bytes, and the time to copy it and to find what to store, as each node does at each change.
+    /// The size of the cluster metadata, and the time that each node takes to copy and diff it per change.
     state_bytes: usize,
     state_ms: f64,
-    /// A change in the metadata log: the largest of those that make up a move.
+    /// The largest metadata log entry of a move.
     change_bytes: usize,
-    /// Changes for one join: the member's, three for each move, new preferred leaders.
-    changes_a_join: f64,
-    /// What metadata's leader sends to all others for one join.
-    sent_a_join_bytes: f64,
-    /// What each node stores of the map for one join.
-    stored_a_join_bytes: f64,
-    /// Links of a node.
+    /// Metadata changes: one for the member, three per move, and one per new preferred leader.
+    #[serde(rename = "changes_a_join")]
+    changes_per_join: f64,
+    /// Sent by the metadata leader to all followers.
+    #[serde(rename = "sent_a_join_bytes")]
+    sent_bytes_per_join: f64,
+    /// Metadata written by each node.
+    #[serde(rename = "stored_a_join_bytes")]
+    stored_bytes_per_join: f64,
+    /// Connections per node.
     links: usize,
-    /// Pings that a node sends in a second; as many come in.
+    /// Pings per second that a node sends, and also receives.
     pings: f64,
-    /// Heartbeats that a node sends in a second for what it leads, when all groups tick; as many come in.
+    /// Heartbeats per second that a node sends, and also receives, when no group is quiescent.
     heartbeats: f64,
-    /// Heartbeats that the leader of metadata sends on top.
+    /// Additional heartbeats per second from the metadata leader.
     metadata_heartbeats: f64,
-    /// Memory of the replicas of a node, from and to.
+    /// The range of replica memory per node.
     memory_mb: (f64, f64),
 }
 
-impl Cell {
-    fn of(nodes: usize, partitions: u16, changes: u16) -> Cell {
-        let mut cluster = Cluster::founded(nodes, partitions);
-        let mut seen = Seen::default();
+impl Costs {
+    fn compute(nodes: usize, partitions: u16, changes: u16) -> Costs {
+        let mut cluster = Cluster::bootstrap(nodes, partitions);
+        let mut stats = Stats::default();
         for change in 0..changes {
-            // Leaves put right the number of nodes that joins have changed.
-            if change % 2 == 0 { cluster.join(&mut seen) } else { cluster.leave(&mut seen) }
+            // Alternating keeps the cluster size stable.
+            if change % 2 == 0 { cluster.join(&mut stats) } else { cluster.leave(&mut stats) }
         }
         let all = f64::from(partitions) * f64::from(REPLICATION_FACTOR);
         let share = all / nodes as f64;
@@ -136,26 +143,26 @@ impl Cell {
         let change_bytes = change_bytes(&state);
         let others = (nodes - 1) as f64;
         let heartbeats = 1.0 / Timers::default().heartbeat.as_secs_f64();
-        let joins = seen.joins.len() as f64;
-        let changes_a_join = 1.0 + (3 * seen.join_moves + seen.join_leaders) as f64 / joins;
-        Cell {
+        let joins = stats.joins.len() as f64;
+        let changes_per_join = 1.0 + (3 * stats.join_moves + stats.join_leaders) as f64 / joins;
+        Costs {
             nodes,
             partitions,
-            replicas_a_node: share,
-            enough: share >= ENOUGH,
-            join_ms: median_ms(&mut seen.joins),
-            leave_ms: median_ms(&mut seen.leaves),
-            moved_over_least: seen.moved as f64 / seen.least,
-            moved_at_worst: seen.moved_at_worst,
-            heaviest_over_average: seen.heaviest,
-            beyond: seen.beyond.unwrap(),
-            leaders_over_average: seen.leaders,
+            replicas_per_node: share,
+            enough: share >= MIN_REPLICAS_PER_NODE,
+            join_ms: median_ms(&mut stats.joins),
+            leave_ms: median_ms(&mut stats.leaves),
+            moved_over_minimum: stats.moved as f64 / stats.minimum,
+            moved_at_worst: stats.moved_at_worst,
+            heaviest_over_average: stats.heaviest,
+            beyond: stats.excess.unwrap(),
+            leaders_over_average: stats.leaders,
             state_bytes,
             state_ms,
             change_bytes,
-            changes_a_join,
-            sent_a_join_bytes: changes_a_join * change_bytes as f64 * others,
-            stored_a_join_bytes: changes_a_join * stored_bytes as f64,
+            changes_per_join,
+            sent_bytes_per_join: changes_per_join * change_bytes as f64 * others,
+            stored_bytes_per_join: changes_per_join * stored_bytes as f64,
             links: nodes - 1,
             pings: others / PING.as_secs_f64(),
             heartbeats: all * (1.0 - 1.0 / f64::from(REPLICATION_FACTOR)) / nodes as f64
@@ -165,77 +172,77 @@ impl Cell {
         }
     }
 
-    fn holds(&self) -> bool {
-        self.beyond <= BEYOND && (!self.enough || self.moved_over_least <= MOVED)
+    fn within_bounds(&self) -> bool {
+        self.beyond <= MAX_EXCESS && (!self.enough || self.moved_over_minimum <= MAX_MOVED_RATIO)
     }
 }
 
-/// What was seen while nodes came and went.
+/// Statistics over all joins and leaves.
 #[derive(Default)]
-struct Seen {
-    /// How long each target took.
+struct Stats {
+    /// The times to compute each target placement.
     joins: Vec<Duration>,
     leaves: Vec<Duration>,
     /// Replicas and preferred leaders that changed at joins.
     join_moves: usize,
     join_leaders: usize,
     moved: usize,
-    least: f64,
+    minimum: f64,
     moved_at_worst: f64,
     heaviest: f64,
-    beyond: Option<f64>,
+    excess: Option<f64>,
     leaders: f64,
 }
 
-/// A cluster that is always as its last target said.
+/// A model cluster that reaches each target placement instantly.
 struct Cluster {
-    chance: SmallRng,
+    rng: SmallRng,
     members: Vec<Weighted>,
     nodes: Vec<Vec<NodeId>>,
     preferred: Vec<Option<NodeId>>,
 }
 
 impl Cluster {
-    fn founded(nodes: usize, partitions: u16) -> Cluster {
+    fn bootstrap(nodes: usize, partitions: u16) -> Cluster {
         let mut cluster = Cluster {
-            chance: SmallRng::seed_from_u64(nodes as u64),
+            rng: SmallRng::seed_from_u64(nodes as u64),
             members: Vec::new(),
             nodes: vec![Vec::new(); usize::from(partitions)],
             preferred: vec![None; usize::from(partitions)],
         };
-        cluster.members = (0..nodes).map(|_| cluster.newcomer()).collect();
-        cluster.settle();
+        cluster.members = (0..nodes).map(|_| cluster.new_member()).collect();
+        cluster.rebalance();
         cluster
     }
 
-    fn newcomer(&mut self) -> Weighted {
-        Weighted { node: NodeId(self.chance.random()), weight_milli: 1000, zone: None }
+    fn new_member(&mut self) -> Weighted {
+        Weighted { node: NodeId(self.rng.random()), weight_milli: 1000, zone: None }
     }
 
-    fn join(&mut self, seen: &mut Seen) {
-        let newcomer = self.newcomer();
-        self.members.push(newcomer);
-        let (took, moved, leaders) = self.settle();
-        seen.joins.push(took);
-        seen.join_moves += moved;
-        seen.join_leaders += leaders;
-        self.see(seen, moved, self.share());
+    fn join(&mut self, stats: &mut Stats) {
+        let member = self.new_member();
+        self.members.push(member);
+        let (elapsed, moved, leaders) = self.rebalance();
+        stats.joins.push(elapsed);
+        stats.join_moves += moved;
+        stats.join_leaders += leaders;
+        self.record(stats, moved, self.share());
     }
 
-    fn leave(&mut self, seen: &mut Seen) {
-        let leaver = self.members.remove(self.chance.random_range(0..self.members.len())).node;
+    fn leave(&mut self, stats: &mut Stats) {
+        let leaver = self.members.remove(self.rng.random_range(0..self.members.len())).node;
         let held = self.nodes.iter().filter(|nodes| nodes.contains(&leaver)).count();
-        let (took, moved, _) = self.settle();
-        seen.leaves.push(took);
-        self.see(seen, moved, held as f64);
+        let (elapsed, moved, _) = self.rebalance();
+        stats.leaves.push(elapsed);
+        self.record(stats, moved, held as f64);
     }
 
-    /// Goes to the target: how long that took to compute, the replicas moved, the leaders changed.
-    fn settle(&mut self) -> (Duration, usize, usize) {
-        let began = Instant::now();
+    /// Applies the target placement. Returns the time to compute it, the replicas moved and the leaders changed.
+    fn rebalance(&mut self) -> (Duration, usize, usize) {
+        let started = Instant::now();
         let target =
             target(&self.nodes, &self.preferred, &self.members, REPLICATION_FACTOR, VNODES);
-        let took = began.elapsed();
+        let elapsed = started.elapsed();
         let (mut moved, mut leaders) = (0, 0);
         let goals = target.partitions.into_iter();
         for ((held, leader), goal) in self.nodes.iter_mut().zip(&mut self.preferred).zip(goals) {
@@ -243,29 +250,29 @@ impl Cluster {
             leaders += usize::from(*leader != goal.preferred);
             (*held, *leader) = (goal.nodes, goal.preferred);
         }
-        (took, moved, leaders)
+        (elapsed, moved, leaders)
     }
 
     fn share(&self) -> f64 {
         self.nodes.len() as f64 * f64::from(REPLICATION_FACTOR) / self.members.len() as f64
     }
 
-    fn see(&self, seen: &mut Seen, moved: usize, least: f64) {
-        seen.moved += moved;
-        seen.least += least;
+    fn record(&self, stats: &mut Stats, moved: usize, minimum: f64) {
+        stats.moved += moved;
+        stats.minimum += minimum;
         if moved > 0 {
-            seen.moved_at_worst = seen.moved_at_worst.max(moved as f64 / least);
+            stats.moved_at_worst = stats.moved_at_worst.max(moved as f64 / minimum);
         }
-        let most = most_frequent(self.nodes.iter().flatten());
+        let max = most_frequent(self.nodes.iter().flatten());
         let leads = most_frequent(self.preferred.iter().flatten());
         let share = self.share();
-        seen.heaviest = seen.heaviest.max(most / share);
-        let beyond = most - 1.10 * share;
-        seen.beyond = Some(seen.beyond.map_or(beyond, |seen| seen.max(beyond)));
-        seen.leaders = seen.leaders.max(leads * f64::from(REPLICATION_FACTOR) / share);
+        stats.heaviest = stats.heaviest.max(max / share);
+        let excess = max - 1.10 * share;
+        stats.excess = Some(stats.excess.map_or(excess, |highest| highest.max(excess)));
+        stats.leaders = stats.leaders.max(leads * f64::from(REPLICATION_FACTOR) / share);
     }
 
-    /// The map that metadata would have of it, but for the counter of replica ids, a byte or two.
+    /// The equivalent cluster metadata, except for the replica id counter (a byte or two).
     fn state(&self) -> State {
         let mut ids = (1..).map(ReplicaId);
         let mut state = State::default();
@@ -313,11 +320,11 @@ fn most_frequent<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> f64 {
     nodes.chunk_by(|left, right| left == right).map(<[_]>::len).max().unwrap_or(0) as f64
 }
 
-/// The bytes that a node stores for a change of one assignment, and the milliseconds to compute them and to copy the map:
-/// the shortest of a few times, since the first finds cold caches.
+/// The bytes stored when one assignment changes, and the milliseconds to copy and diff the metadata.
+/// Takes the fastest of several runs, because the first has cold caches.
 fn stored(state: &State) -> (usize, f64) {
     let time = || {
-        let began = Instant::now();
+        let started = Instant::now();
         let (mut after, mut batch) = (state.clone(), Batch::new());
         after.table.partitions[0].replicas[0].id = ReplicaId(1 << 20);
         let add = Some(after.table.partitions[0].replicas[0]);
@@ -325,18 +332,19 @@ fn stored(state: &State) -> (usize, f64) {
             .moves
             .insert(PartitionId(0), kvcore::metadata::Move { add, remove: add, lost: false });
         write_state(&after, Some(state), &mut batch).unwrap();
-        (batch.bytes(), began.elapsed().as_secs_f64() * 1000.0)
+        (batch.bytes(), started.elapsed().as_secs_f64() * 1000.0)
     };
     std::iter::repeat_with(time).take(10).min_by(|left, right| left.1.total_cmp(&right.1)).unwrap()
 }
 
-/// The bytes of the largest change that a move is made of: that it begins, is bound, is done.
+/// The encoded size of the largest of a move's three changes.
 fn change_bytes(state: &State) -> usize {
     let (last, node) = (PartitionId(state.config.partitions - 1), NodeId(u64::MAX));
-    let replicas = state.destined(last);
+    let replicas = state.target_replicas(last);
     let new = Replica { id: ReplicaId(1 << 20), node };
     let (add, remove) = (Some(new), replicas.first().copied());
     let step = kvcore::metadata::Move { add, remove, lost: false };
+    // `Bind` makes a move irrevocable; `destined` lists its target replicas.
     let changes = [
         Change::BeginMove { partition: last, add: Some(node), remove: step.remove.map(|it| it.id) },
         Change::Bind { partition: last, step, destined: replicas },
@@ -345,76 +353,53 @@ fn change_bytes(state: &State) -> usize {
     changes.iter().map(|change| change.encode().unwrap().len()).max().unwrap()
 }
 
-fn print(cells: &[Cell]) {
+fn print(rows: &[Costs]) {
     println!("placement: {REPLICATION_FACTOR} replicas, {VNODES} virtual nodes");
-    println!("moved: over the least possible; *: too few replicas a node to judge that\n");
+    println!("moved: relative to the minimum; *: too few replicas per node to check it\n");
     println!(
-        "{:>5} {:>10} {:>8} | {:>7} {:>8} | {:>5} {:>5} | {:>8} {:>7} | {:>13}",
-        "nodes",
-        "partitions",
-        "replicas",
-        "join ms",
-        "leave ms",
-        "moved",
-        "worst",
-        "heaviest",
-        "leaders",
-        "memory MB",
+        "nodes partitions replicas | join ms leave ms | moved worst | heaviest leaders |     memory MB"
     );
     println!(
-        "{:>5} {:>10} {:>8} | {:>16} | {:>11} | {:>16} | {:>13}",
-        "", "", "a node", "target", "", "over average", "a node"
+        "                 per node |           target |             | relative to mean |      per node"
     );
-    for cell in cells {
+    for row in rows {
         println!(
             "{:>5} {:>10} {:>7.1}{} | {:>7.1} {:>8.1} | {:>5.2} {:>5.2} | {:>8.2} {:>7.2} | {:>5.1} to {:>5.1}",
-            cell.nodes,
-            cell.partitions,
-            cell.replicas_a_node,
-            if cell.enough { ' ' } else { '*' },
-            cell.join_ms,
-            cell.leave_ms,
-            cell.moved_over_least,
-            cell.moved_at_worst,
-            cell.heaviest_over_average,
-            cell.leaders_over_average,
-            cell.memory_mb.0,
-            cell.memory_mb.1,
+            row.nodes,
+            row.partitions,
+            row.replicas_per_node,
+            if row.enough { ' ' } else { '*' },
+            row.join_ms,
+            row.leave_ms,
+            row.moved_over_minimum,
+            row.moved_at_worst,
+            row.heaviest_over_average,
+            row.leaders_over_average,
+            row.memory_mb.0,
+            row.memory_mb.1,
         );
     }
-    println!("\nmetadata and what nodes say to each other\n");
+    println!("\nmetadata and inter-node traffic\n");
     println!(
-        "{:>5} {:>10} | {:>8} {:>8} {:>6} | {:>7} {:>9} {:>9} | {:>5} {:>7} {:>10}",
-        "nodes",
-        "partitions",
-        "map KiB",
-        "ms",
-        "change",
-        "changes",
-        "sent",
-        "stored",
-        "links",
-        "pings/s",
-        "heartbeats",
+        "nodes partitions | size KiB       ms change | changes      sent    stored | links pings/s heartbeats"
     );
     println!(
-        "{:>5} {:>10} | {:>8} {:>8} {:>6} | {:>27} | {:>24}",
-        "", "", "", "a change", "bytes", "for one join: MiB, MiB", "of a node, a second",
+        "                 |           /change  bytes |          per join: MiB, MiB |      per node and second"
     );
-    for cell in cells {
+    for row in rows {
         println!(
             "{:>5} {:>10} | {:>8.1} {:>8.3} {:>6} | {:>7.0} {:>9.2} {:>9.3} | {:>5} {:>7.0} {:>10.0}",
-            cell.nodes,
-            cell.partitions,
-            cell.state_bytes as f64 / 1024.0,
-            cell.state_ms,
-            cell.change_bytes,
-            cell.changes_a_join,
-            cell.sent_a_join_bytes / f64::from(1 << 20),
-            cell.stored_a_join_bytes / f64::from(1 << 20),
-            cell.links,
-            cell.pings,
-            cell.heartbeats,
+            row.nodes,
+            row.partitions,
+            row.state_bytes as f64 / 1024.0,
+            row.state_ms,
+            row.change_bytes,
+            row.changes_per_join,
+            row.sent_bytes_per_join / f64::from(1 << 20),
+            row.stored_bytes_per_join / f64::from(1 << 20),
+            row.links,
+            row.pings,
+            row.heartbeats,
         );
     }
     println!();

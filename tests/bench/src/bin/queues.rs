@@ -1,4 +1,4 @@
-//! Measures how a queue's throughput depends on its consumers, and the time of a claim on the jobs that wait or are done.
+//! Measures queue throughput by consumer count, and claim latency by the number of waiting or completed jobs.
 //!
 //! The long queue and the short one are in separate clusters, so that they share no storage. They take turns.
 
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bench::{Latencies, Verdict};
 use bytes::Bytes;
 use clap::Parser;
-use cluster::{Cluster, Stage, patient};
+use cluster::{Cluster, TestEnv, retrying_client};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use kvcore::api::{CallOptions, ClaimOptions, Client, Job, JobOutcome, Transaction, WorkerOptions};
@@ -24,7 +24,7 @@ const FEW: usize = 1000;
 const CONSUMERS: usize = 8;
 /// The values of `concurrency` with which one worker is measured.
 const HANDLERS: [usize; 3] = [8, 32, 64];
-/// The order in which two things are measured.
+/// The order in which the two sides of a comparison run.
 const TURNS: [usize; 8] = [0, 1, 1, 0, 0, 1, 1, 0];
 /// Jobs per transaction while a queue is filled or emptied, and how many such transactions are in progress.
 const BATCH: usize = 100;
@@ -45,40 +45,39 @@ struct CommandLine {
 
 fn main() -> ExitCode {
     let CommandLine { jobs, turn } = CommandLine::parse();
-    let stages = [Stage::new(), Stage::new()];
-    let clusters = stages.each_ref().map(|stage| Cluster::of(stage, 3, &[]));
+    let envs = [TestEnv::new(), TestEnv::new()];
+    let clusters = envs.each_ref().map(|env| Cluster::of(env, 3, &[]));
     let clients = clusters.each_ref().map(|cluster| {
-        cluster.wait_even(Duration::from_secs(60));
-        patient(&cluster.endpoints())
+        cluster.wait_balanced(Duration::from_secs(60));
+        retrying_client(&cluster.endpoints())
     });
     let [short, long] = &clients;
     let mut verdict = Verdict::default();
-    let own = [(); CONSUMERS].map(|()| patient(&clusters[1].endpoints()));
+    let own = [(); CONSUMERS].map(|()| retrying_client(&clusters[1].endpoints()));
     let many: Load<'_> = (CONSUMERS * turn, &|jobs| consume(&own, jobs));
     let ratio = speedup(long, [(turn, &|jobs| consume(&own[..1], jobs)), many]);
-    verdict.at_least("jobs/s of 8 consumers, over those of one", ratio, 2.0);
+    verdict.at_least("jobs/s of 8 consumers, relative to one", ratio, 2.0);
     for handlers in HANDLERS {
         let ratio = speedup(long, [many, (4 * many.0, &|jobs| work(long, handlers, jobs))]);
-        let what =
-            format!("jobs/s of a worker with {handlers} handlers, over those of 8 consumers");
-        verdict.at_least(&what, ratio, 4.0);
+        let label = format!("jobs/s of a worker with {handlers} handlers, relative to 8 consumers");
+        verdict.at_least(&label, ratio, 4.0);
     }
 
     fill(short, FEW);
     println!("{jobs} jobs enqueued in {:.1?}", fill(long, jobs));
-    let what = |state| format!("median claim with {jobs} jobs {state}, over that with {FEW}");
-    verdict.at_most(&what("waiting"), slowdown(&clients, turn), NOISE);
+    let label = |state| format!("median claim with {jobs} jobs {state}, relative to {FEW}");
+    verdict.at_most(&label("waiting"), slowdown(&clients, turn), NOISE);
 
     drain(short, FEW);
     println!("{jobs} jobs claimed and acknowledged in {:.1?}", drain(long, jobs));
-    verdict.at_most(&what("done"), slowdown(&clients, turn), NOISE);
+    verdict.at_most(&label("done"), slowdown(&clients, turn), NOISE);
     verdict.code()
 }
 
-/// The jobs of one turn, and a function that does so many and returns the time that it took.
+/// The jobs per turn, and a function that processes them and returns the elapsed time.
 type Load<'a> = (usize, &'a dyn Fn(usize) -> Duration);
 
-/// The throughput of the second load over that of the first.
+/// The throughput of the second load relative to the first.
 fn speedup(client: &Client, loads: [Load<'_>; 2]) -> f64 {
     let mut totals = [(0, Duration::ZERO); 2];
     for nth in TURNS {
@@ -93,44 +92,44 @@ fn speedup(client: &Client, loads: [Load<'_>; 2]) -> f64 {
 
 /// Each client works on one job at a time.
 fn consume(clients: &[Client], jobs: usize) -> Duration {
-    let begun = Instant::now();
+    let started = Instant::now();
     block_on(join_all(clients.iter().map(async |client| {
         for _ in 0..jobs / clients.len() {
             claim(client).await.ack().await.unwrap();
         }
     })));
-    begun.elapsed()
+    started.elapsed()
 }
 
 /// The time ends when the cluster has stored the last acknowledgement.
 fn work(client: &Client, handlers: usize, jobs: usize) -> Duration {
-    let (begun, mut options) = (Instant::now(), WorkerOptions::default());
+    let (started, mut options) = (Instant::now(), WorkerOptions::default());
     options.concurrency = handlers as u32;
     let worker = client.worker(&[QUEUE], options).unwrap();
     for _ in 0..jobs {
         worker.finish(&worker.next().wait().unwrap().unwrap(), JobOutcome::Done);
     }
     while client.queue_stats(QUEUE, CallOptions::default()).wait().unwrap() != Default::default() {}
-    let time = begun.elapsed();
+    let time = started.elapsed();
     worker.stop();
     worker.stopped().wait().unwrap();
     time
 }
 
-/// The median time of a claim in the second cluster over that in the first. Both queues keep their depth.
+/// The median time of a claim in the second cluster relative to the first. Both queues keep their depth.
 fn slowdown(clients: &[Client; 2], turn: usize) -> f64 {
     let mut times = <[Latencies; 2]>::default();
     for nth in TURNS {
         for _ in 0..turn {
             fill(&clients[nth], 1);
-            let begun = Instant::now();
+            let started = Instant::now();
             let job = block_on(claim(&clients[nth]));
-            times[nth].note(begun.elapsed());
+            times[nth].record(started.elapsed());
             job.ack().wait().unwrap();
         }
     }
     for (name, times) in ["short", "long"].iter().zip(&times) {
-        let [p50, p99] = [0.5, 0.99].map(|part| times.quantile(part));
+        let [p50, p99] = [0.5, 0.99].map(|fraction| times.quantile(fraction));
         println!("a claim in the {name} queue: p50 {p50:.2?}, p99 {p99:.2?}");
     }
     times[1].quantile(0.5).div_duration_f64(times[0].quantile(0.5))
@@ -165,9 +164,9 @@ fn drain(client: &Client, jobs: usize) -> Duration {
 
 /// Calls a function with the size of each batch, and returns the total time.
 fn in_batches(jobs: usize, batch: impl AsyncFn(usize)) -> Duration {
-    let (begun, firsts) = (Instant::now(), stream::iter((0..jobs).step_by(BATCH)));
+    let (started, firsts) = (Instant::now(), stream::iter((0..jobs).step_by(BATCH)));
     block_on(firsts.for_each_concurrent(BATCHES, |first| batch(BATCH.min(jobs - first))));
-    begun.elapsed()
+    started.elapsed()
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {

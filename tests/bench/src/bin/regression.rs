@@ -20,16 +20,16 @@ struct CommandLine {
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let samples = line.turns.measure(|stage| {
-        let start = |name, program: &Path| start(stage, name, program, &[], &Settings::default());
+    let args = CommandLine::parse();
+    let samples = args.turns.measure(|env| {
+        let start = |name, program: &Path| start(env, name, program, &[], &Settings::default());
         let used = start("used", binary());
-        // A partition that has held a lock takes another write path. Ranges lock all partitions but the home.
+        // A partition that has held a lock takes another write path. Ranges lock all partitions but the coordinator.
         for n in 0..16 {
             let range = Check::prefix(format!("none/{n}"));
             used.0.commit(vec![range], Vec::new(), CallOptions::default()).wait().unwrap();
         }
-        [start("baseline", &line.baseline), start("fresh", binary()), used]
+        [start("baseline", &args.baseline), start("fresh", binary()), used]
     });
     let mut verdict = Verdict::default();
     for (name, samples) in samples {
@@ -40,7 +40,11 @@ fn main() -> ExitCode {
             samples.error(2, 0)
         );
         for (when, rate) in [("", fresh), (" after transactions", used)] {
-            verdict.at_most(&format!("{name} lost{when}, %"), 100.0 * (1.0 - rate / baseline), 5.0);
+            verdict.require_at_most(
+                &format!("{name} lost{when}, %"),
+                100.0 * (1.0 - rate / baseline),
+                5.0,
+            );
         }
     }
     verdict.code()

@@ -1,6 +1,6 @@
 //! Checks that an `auto` cluster splits when its leader is saturated while other nodes and cores are idle.
 //!
-//! The leader shares one core with a busy thread of a higher priority, which stands for its host program.
+//! The leader shares one core with a busy thread of a higher priority, which simulates its host program.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use bench::Verdict;
-use cluster::{Cluster, Stage, patient};
+use cluster::{Cluster, TestEnv, retrying_client};
 use kvcore::api::{Bytes, CallOptions};
 
 const KEYS: usize = 1000;
@@ -22,15 +22,15 @@ fn run(script: &str) {
 }
 
 fn main() -> ExitCode {
-    let (stage, mut verdict) = (Stage::new(), Verdict::default());
-    let cluster = Cluster::of(&stage, 3, &["--partitions=auto"]);
-    cluster.wait_even(Duration::from_secs(60));
-    let (client, options) = (patient(&cluster.endpoints()), CallOptions::default);
+    let (env, mut verdict) = (TestEnv::new(), Verdict::default());
+    let cluster = Cluster::of(&env, 3, &["--partitions=auto"]);
+    cluster.wait_balanced(Duration::from_secs(60));
+    let (client, options) = (retrying_client(&cluster.endpoints()), CallOptions::default);
     let keys = Vec::from_iter((0..KEYS).map(|nth| Bytes::from(format!("app/{nth}"))));
     let pairs = keys.iter().map(|key| (key.clone(), vec![7; 256].into()));
     client.put_many(pairs.collect(), options()).wait().unwrap();
 
-    let leader = cluster.seats.first().unwrap().pid();
+    let leader = cluster.nodes.first().unwrap().pid();
     run(&format!("taskset -a -p -c 0 {leader} && renice 10 -p $(ls /proc/{leader}/task)"));
     std::thread::spawn(|| {
         let thread = std::fs::read_link("/proc/thread-self").unwrap();
@@ -42,8 +42,8 @@ fn main() -> ExitCode {
 
     let mut calls = VecDeque::new();
     for turn in 1..=TURNS {
-        let (begun, mut count) = (Instant::now(), 0);
-        for key in keys.iter().cycle().take_while(|_| begun.elapsed() < TURN) {
+        let (started, mut count) = (Instant::now(), 0);
+        for key in keys.iter().cycle().take_while(|_| started.elapsed() < TURN) {
             calls.push_back(client.get(key.clone(), options()));
             if calls.len() >= IN_FLIGHT {
                 calls.pop_front().unwrap().wait().unwrap().unwrap();
@@ -53,6 +53,6 @@ fn main() -> ExitCode {
         let partitions = cluster.scaling().partitions.len();
         println!("{:?}: {} gets/s, partitions: {partitions}", turn * TURN, count / TURN.as_secs());
     }
-    verdict.at_least("partitions", cluster.scaling().partitions.len() as f64, 2.0);
+    verdict.require("the partition was split", cluster.scaling().partitions.len() >= 2);
     verdict.code()
 }

@@ -1,4 +1,4 @@
-//! Grows a cluster, and measures how a fixed load spreads over the nodes' processors.
+//! Grows a cluster, and measures how a fixed load spreads over the nodes' CPUs.
 //!
 //! All nodes share one machine, so throughput cannot grow here. The busiest node's share shows whether it could.
 
@@ -8,14 +8,14 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
-use bench::{Calls, Verdict, memory, processor};
+use bench::{MixedLoad, Verdict, cpu_time, memory};
 use clap::Parser;
-use cluster::{Cluster, Stage, eventually, patient};
+use cluster::{Cluster, TestEnv, eventually, retrying_client};
 use kvcore::api::Retune;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Measures processor time per node and per operation as a cluster grows.
+/// Measures CPU time per node and per operation as a cluster grows.
 #[derive(Parser)]
 struct CommandLine {
     /// Cluster sizes, ascending; above 3 with --auto
@@ -38,14 +38,14 @@ struct CommandLine {
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let (stage, mut verdict) = (Stage::new(), Verdict::default());
-    let mut cluster = Cluster::of(&stage, 1, line.auto.then_some("--partitions=auto").as_slice());
+    let args = CommandLine::parse();
+    let (env, mut verdict) = (TestEnv::new(), Verdict::default());
+    let mut cluster = Cluster::of(&env, 1, args.auto.then_some("--partitions=auto").as_slice());
     // This also shortens the time until a new node counts for an `auto` cluster.
     cluster.tune(Retune { dead_node_timeout_ms: Some(30_000), ..Retune::default() });
-    for nodes in line.nodes {
-        while cluster.seats.len() < nodes {
-            cluster.add(stage.seat(&format!("node-{}", cluster.seats.len())), &[]);
+    for nodes in args.nodes {
+        while cluster.nodes.len() < nodes {
+            cluster.add(env.node(&format!("node-{}", cluster.nodes.len())), &[]);
         }
         let partitions = eventually(TIMEOUT, "the splits to finish", || {
             sleep(Duration::from_millis(200));
@@ -53,16 +53,16 @@ fn main() -> ExitCode {
             let done = status.splits.is_empty() && status.partitions.len() >= 2 * nodes;
             if done { Ok(status.partitions.len()) } else { Err(format!("{:?}", status.splits)) }
         });
-        cluster.wait_even(TIMEOUT);
+        cluster.wait_balanced(TIMEOUT);
         let idle = spent(&cluster, Duration::from_secs(5)).iter().sum::<f64>() / 5.0;
 
-        let client = patient(&cluster.endpoints());
-        let load =
-            Calls { prefix: nodes.to_string(), value_bytes: 256, rate: line.rate }.start(&client);
+        let client = retrying_client(&cluster.endpoints());
+        let load = MixedLoad { prefix: nodes.to_string(), value_bytes: 256, rate: args.rate }
+            .start(&client);
         sleep(Duration::from_secs(3));
-        drop(load.phase());
-        let seconds = spent(&cluster, Duration::from_secs(line.seconds));
-        let phase = load.phase();
+        drop(load.take_phase());
+        let seconds = spent(&cluster, Duration::from_secs(args.seconds));
+        let phase = load.take_phase();
         assert!(phase.failed.is_empty(), "{:?}", phase.failed);
         load.stop().check(&client).unwrap();
         let (all, busiest) =
@@ -74,10 +74,10 @@ fn main() -> ExitCode {
             phase.latencies.quantile(0.99),
             100.0 * busiest / all,
             100.0 * idle / nodes as f64,
-            cluster.live().map(|seat| memory(seat.pid())).max().unwrap() >> 20,
+            cluster.live().map(|spec| memory(spec.pid())).max().unwrap() >> 20,
         );
         verdict.at_most(
-            "the busiest node's share, times the nodes",
+            "the busiest node's CPU time, relative to the mean",
             busiest / all * nodes as f64,
             1.5,
         );
@@ -85,9 +85,9 @@ fn main() -> ExitCode {
     verdict.code()
 }
 
-/// Each node's processor seconds during the next `span`.
+/// Each node's CPU seconds during the next `span`.
 fn spent(cluster: &Cluster, span: Duration) -> Vec<f64> {
-    let used = || Vec::from_iter(cluster.live().map(|seat| processor(seat.pid())));
+    let used = || Vec::from_iter(cluster.live().map(|spec| cpu_time(spec.pid())));
     let before = used();
     sleep(span);
     used()

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use bench::Verdict;
 use bench::turns::{Turns, start};
 use clap::Parser;
-use cluster::{Seat, Stage, binary, distkv};
+use cluster::{TestEnv, TestNode, binary, distkv};
 use kvcore::api::{CallOptions, Client, Settings};
 
 /// Compares plaintext, TLS with a restricted user's token, and plaintext without request metrics.
@@ -19,11 +19,11 @@ struct CommandLine {
 }
 
 fn main() -> ExitCode {
-    let samples = CommandLine::parse().turns.measure(|stage| {
+    let samples = CommandLine::parse().turns.measure(|env| {
         [
-            plaintext(stage, "plain", &[]),
-            secure(stage),
-            plaintext(stage, "bare", &["--disable-request-metrics"]),
+            plaintext(env, "plain", &[]),
+            secure(env),
+            plaintext(env, "bare", &["--disable-request-metrics"]),
         ]
     });
     let mut verdict = Verdict::default();
@@ -40,19 +40,19 @@ fn main() -> ExitCode {
     verdict.code()
 }
 
-fn plaintext(stage: &Stage, name: &str, flags: &[&str]) -> (Client, Vec<Seat>) {
-    start(stage, name, binary(), flags, &Settings::default())
+fn plaintext(env: &TestEnv, name: &str, flags: &[&str]) -> (Client, Vec<TestNode>) {
+    start(env, name, binary(), flags, &Settings::default())
 }
 
-fn secure(stage: &Stage) -> (Client, Vec<Seat>) {
+fn secure(env: &TestEnv) -> (Client, Vec<TestNode>) {
     let [ca, node, root] =
-        ["ca", "node", "root"].map(|name| stage.path().join(name).display().to_string());
+        ["ca", "node", "root"].map(|name| env.path().join(name).display().to_string());
     distkv(&["certs", "ca", &ca]).ok();
     distkv(&["certs", "node", "127.0.0.1", "--ca", &ca, "--out", &node]).ok();
     distkv(&["certs", "client", "root", "--ca", &ca, "--out", &root]).ok();
     let mut settings = Settings::default();
     settings.set("tls_dir", root.as_str()).unwrap();
-    let (admin, nodes) = start(stage, "tls", binary(), &["--tls-dir", &node], &settings);
+    let (admin, nodes) = start(env, "tls", binary(), &["--tls-dir", &node], &settings);
     for command in ["role add app", "role grant app readwrite app/", "user add app --role app"] {
         let words: Vec<_> = command
             .split(' ')

@@ -7,16 +7,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use bench::{Calls, Verdict, memory, processor};
+use bench::{MixedLoad, Verdict, cpu_time, memory};
 use clap::Parser;
-use cluster::{Cluster, Stage, eventually, patient};
+use cluster::{Cluster, TestEnv, eventually, retrying_client};
 use kvcore::api::{CallOptions, Change, Client, Retune};
 use kvcore::types::Token;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+/// The initial partition count.
 const ROOTS: u16 = 4;
-const VALUE: usize = 1024;
+const VALUE_BYTES: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Measures the split of a large partition on three nodes.
@@ -39,34 +40,35 @@ struct CommandLine {
     seconds: u64,
 }
 
-fn splits(key: &str) -> bool {
+fn in_split_partition(key: &str) -> bool {
     Token::of(key.as_bytes()).partition(ROOTS).0 == 0
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    let stage = Stage::new();
-    let flags = [format!("--partitions={ROOTS}"), format!("--memory-limit={}MiB", line.memory)];
-    let mut cluster = Cluster::of(&stage, 3, &[&flags[0], &flags[1]]);
-    let client = patient(&cluster.endpoints());
-    cluster.tune(Retune { move_rate: Some(line.move_rate << 20), ..Retune::default() });
-    let keys = fill(&client, line.size << 20);
-    let calls = |prefix: &str| Calls { prefix: prefix.into(), value_bytes: 256, rate: line.rate };
+    let args = CommandLine::parse();
+    let env = TestEnv::new();
+    let flags = [format!("--partitions={ROOTS}"), format!("--memory-limit={}MiB", args.memory)];
+    let mut cluster = Cluster::of(&env, 3, &[&flags[0], &flags[1]]);
+    let client = retrying_client(&cluster.endpoints());
+    cluster.tune(Retune { move_rate: Some(args.move_rate << 20), ..Retune::default() });
+    let keys = fill(&client, args.size << 20);
+    let calls =
+        |prefix: &str| MixedLoad { prefix: prefix.into(), value_bytes: 256, rate: args.rate };
     let warm_up = calls("warm-up").start(&client);
     sleep(Duration::from_secs(2));
     drop(warm_up.stop());
     settle(&mut cluster);
     println!("{keys} keys, {} MiB stored", cluster.scaling().partitions[0].bytes >> 20);
 
-    let own = calls("own").start_on(&client, splits);
-    let others = calls("others").start_on(&client, |key| !splits(key));
-    // The quietest interval is the baseline, so that a stall of the machine does not flatter the ratio.
-    let intervals = (0..line.seconds.div_ceil(10)).map(|_| {
+    let own = calls("own").start_on(&client, in_split_partition);
+    let others = calls("others").start_on(&client, |key| !in_split_partition(key));
+    // The quietest interval is the baseline, so that a stall of the machine does not inflate it.
+    let intervals = (0..args.seconds.div_ceil(10)).map(|_| {
         sleep(Duration::from_secs(10));
-        [own.phase(), others.phase()]
+        [own.take_phase(), others.take_phase()]
     });
     let before = intervals.min_by_key(|[_, others]| others.latencies.quantile(0.99)).unwrap();
-    let pids = Vec::from_iter(cluster.live().map(|seat| seat.pid()));
+    let pids = Vec::from_iter(cluster.live().map(|spec| spec.pid()));
     let (running, ended) = mpsc::channel::<()>();
     let sampler = thread::spawn(move || {
         let mut peak = 0;
@@ -75,54 +77,54 @@ fn main() -> ExitCode {
         }
         peak
     });
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster.split(0, TIMEOUT);
-    println!("the split took {:.1?}", begun.elapsed());
-    let during = [own.phase(), others.phase()];
+    println!("the split took {:.1?}", started.elapsed());
+    let during = [own.take_phase(), others.take_phase()];
     // RocksDB now deletes the parent's files. What that costs depends on the file system, so it is shown separately.
     sleep(Duration::from_secs(20));
-    let after = [own.phase(), others.phase()];
+    let after = [own.take_phase(), others.take_phase()];
     drop(running);
     let peak = sampler.join().unwrap();
     for (n, name) in ["the partition", "the others"].iter().enumerate() {
         for (when, phase) in [("before", &before[n]), ("during", &during[n]), ("after", &after[n])]
         {
-            let [p50, p90, p99, most] =
-                [0.5, 0.9, 0.99, 1.0].map(|part| phase.latencies.quantile(part));
+            let [p50, p90, p99, max] =
+                [0.5, 0.9, 0.99, 1.0].map(|fraction| phase.latencies.quantile(fraction));
             println!(
-                "{name} {when}: p50 {p50:.2?}, p90 {p90:.2?}, p99 {p99:.2?}, longest {most:.1?}"
+                "{name} {when}: p50 {p50:.2?}, p90 {p90:.2?}, p99 {p99:.2?}, longest {max:.1?}"
             );
             assert!(phase.failed.is_empty(), "{:?}", phase.failed);
         }
     }
-    for ledger in [own.stop(), others.stop()] {
-        ledger.check(&client).unwrap();
+    for write_log in [own.stop(), others.stop()] {
+        write_log.check(&client).unwrap();
     }
     let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
     assert_eq!(client.count("held/".into(), options).wait().unwrap(), keys as u64);
 
     let mut verdict = Verdict::default();
-    let pause = during[0].latencies.quantile(1.0).as_secs_f64() * 1000.0;
+    let pause = during[0].latencies.quantile_ms(1.0);
     verdict.at_most("the partition's longest call, ms", pause, 500.0);
-    verdict.at_most("a node's peak memory, MiB", (peak >> 20) as f64, line.memory as f64);
+    verdict.at_most("a node's peak memory, MiB", (peak >> 20) as f64, args.memory as f64);
     let [before, during] = [&before[1], &during[1]].map(|phase| phase.latencies.quantile(0.99));
-    verdict.at_most("the others' p99, over that before", during.div_duration_f64(before), 2.0);
+    verdict.at_most("other partitions' p99 / baseline", during.div_duration_f64(before), 2.0);
     verdict.code()
 }
 
 /// Stores incompressible values in the first partition, and returns their number.
 fn fill(client: &Client, bytes: usize) -> usize {
     let mut random = SmallRng::seed_from_u64(1);
-    let keys = (0u64..).map(|n| format!("held/{n:010}")).filter(|key| splits(key));
-    let mut puts = keys.take(bytes / VALUE).map(|key| {
-        let mut value = vec![0; VALUE];
+    let keys = (0u64..).map(|n| format!("held/{n:010}")).filter(|key| in_split_partition(key));
+    let mut puts = keys.take(bytes / VALUE_BYTES).map(|key| {
+        let mut value = vec![0; VALUE_BYTES];
         random.fill_bytes(&mut value);
         Change::Put { key: key.into(), value: value.into() }
     });
     loop {
         let changes = Vec::from_iter(puts.by_ref().take(900));
         if changes.is_empty() {
-            return bytes / VALUE;
+            return bytes / VALUE_BYTES;
         }
         let results = client.batch(changes, CallOptions::default()).wait().unwrap();
         assert!(results.iter().all(Result::is_ok), "a put failed");
@@ -132,12 +134,12 @@ fn fill(client: &Client, bytes: usize) -> usize {
 /// Flushes the nodes by restarting them, and waits for their compactions. Those belong to the load, and not to the baseline
 /// or the split.
 fn settle(cluster: &mut Cluster) {
-    for seat in &mut cluster.seats {
-        seat.ask_to_end("TERM");
+    for spec in &mut cluster.nodes {
+        spec.stop("TERM");
     }
     cluster.start_all();
-    cluster.wait_even(TIMEOUT);
-    let used = || cluster.live().map(|seat| processor(seat.pid())).sum::<Duration>();
+    cluster.wait_balanced(TIMEOUT);
+    let used = || cluster.live().map(|spec| cpu_time(spec.pid())).sum::<Duration>();
     eventually(TIMEOUT, "the nodes to be idle", || {
         let before = used();
         sleep(Duration::from_secs(3));

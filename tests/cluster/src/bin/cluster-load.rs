@@ -1,6 +1,6 @@
 //! Load generator for scripts: `load` records acknowledged writes, and `check` verifies them.
 //!
-//! `load` goes on through failures; it prints how many writes were acknowledged and how many failed, and fails
+//! `load` continues after failures; it prints how many writes were acknowledged and how many failed, and fails
 //! only if none was acknowledged.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use cluster::{Ledger, Load, Plan};
+use cluster::{Load, Plan, WriteLog};
 use kvcore::api::{Client, ClientOptions};
 
-/// Writes a load, and checks what became of it.
+/// Generates writes and verifies them.
 #[derive(Parser)]
 struct CommandLine {
     #[command(subcommand)]
@@ -26,25 +26,25 @@ struct CommandLine {
 enum Command {
     /// Write distinct keys from several threads.
     Load {
-        /// How many writes in all
+        /// Total number of writes
         #[arg(long)]
         count: u64,
         /// Threads that write
         #[arg(long, default_value_t = 4)]
         writers: usize,
-        /// What every key begins with
+        /// Key prefix
         #[arg(long, default_value = "load")]
         prefix: String,
         /// Bytes of each value
         #[arg(long, default_value_t = 64)]
         value_bytes: usize,
-        /// Where each acknowledged key is noted at once
+        /// File to which each acknowledged key is appended immediately
         #[arg(long)]
         acknowledged: Option<PathBuf>,
     },
-    /// Check that every write noted in a file is there.
+    /// Check that every write recorded in a file is present.
     Check {
-        /// What `load` noted
+        /// The file written by `load`
         #[arg(long)]
         acknowledged: PathBuf,
     },
@@ -52,8 +52,8 @@ enum Command {
 
 fn main() -> ExitCode {
     match run(CommandLine::parse()) {
-        Ok(said) => {
-            println!("{said}");
+        Ok(message) => {
+            println!("{message}");
             ExitCode::SUCCESS
         }
         Err(error) => {
@@ -71,18 +71,18 @@ fn run(line: CommandLine) -> Result<String, String> {
         Command::Load { count, writers, prefix, value_bytes, acknowledged } => {
             let plan =
                 Plan { writers, prefix, value_bytes, count: Some(count), record: acknowledged };
-            let ledger = Load::start(client, plan).join();
-            let said = format!(
+            let write_log = Load::start(client, plan).join();
+            let message = format!(
                 "acknowledged={} failed={}",
-                ledger.acknowledged.len(),
-                ledger.failed.len()
+                write_log.acknowledged.len(),
+                write_log.failed.len()
             );
-            if ledger.acknowledged.is_empty() { Err(said) } else { Ok(said) }
+            if write_log.acknowledged.is_empty() { Err(message) } else { Ok(message) }
         }
         Command::Check { acknowledged } => {
-            let ledger = Ledger::read(&acknowledged)?;
-            ledger.check(&client)?;
-            Ok(format!("present={}", ledger.acknowledged.len()))
+            let write_log = WriteLog::read(&acknowledged)?;
+            write_log.check(&client)?;
+            Ok(format!("present={}", write_log.acknowledged.len()))
         }
     }
 }

@@ -13,30 +13,30 @@ use rand::{RngExt, SeedableRng};
 const KIB: f64 = 1024.0;
 const MIB: usize = 1024 * 1024;
 
-/// How far a key's writes have come.
+/// The write progress of one key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    /// How many were begun.
-    pub begun: u64,
-    /// The last one that was acknowledged; 0 if none was: the key is absent.
+    /// The number of writes started.
+    pub started: u64,
+    /// The last acknowledged write, or 0 if there is none.
     pub acknowledged: u64,
     /// The revision that the last acknowledged put was given.
     pub revision: u64,
-    /// Those that failed with a promise not to have been applied.
+    /// Writes that failed and were guaranteed not to be applied.
     pub refused: Vec<u64>,
 }
 
-/// What a read says about the promises.
+/// The result of checking a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Right,
-    /// An acknowledged write is not there.
+    Valid,
+    /// An acknowledged write is missing.
     Lost(String),
-    /// Something is there that was not written, or was refused, or carries a wrong revision.
+    /// The value was never written, was refused, or has the wrong revision.
     Wrong(String),
 }
 
-/// What the write of that number makes of the key: a value, or its absence.
+/// The value that write `number` stores, or `None` for a delete.
 ///
 /// One write in eight deletes. Most values are small, some have up to 64 KiB, some are empty, and one in a
 /// thousand has 1 MiB.
@@ -62,49 +62,51 @@ pub(crate) fn written(key: &str, number: u64) -> Option<Bytes> {
 }
 
 impl History {
-    /// Whether it is known what the key holds.
+    /// Whether the key's value is known.
     pub fn is_certain(&self) -> bool {
-        self.open(self.begun).next().is_none()
+        self.pending(self.started).next().is_none()
     }
 
-    /// The writes up to one that may be there although they were not acknowledged, the oldest first.
-    fn open(&self, last: u64) -> impl Iterator<Item = u64> {
+    /// The writes up to `last` with an unknown outcome, oldest first.
+    fn pending(&self, last: u64) -> impl Iterator<Item = u64> {
         (self.acknowledged + 1..=last).filter(|number| !self.refused.contains(number))
     }
 
-    /// Judges a read. `self` is how far the writes had come before it began, `after` when it was over.
-    pub fn judge(&self, after: &History, key: &str, found: Option<&Entry>) -> Verdict {
+    /// Checks a read, given the history before it (`self`) and after it.
+    pub fn check_read(&self, after: &History, key: &str, found: Option<&Entry>) -> Verdict {
         let value = found.map(|entry| &entry.value);
-        let is = |number: &u64| written(key, *number).as_ref() == value;
-        if is(&self.acknowledged) {
-            return self.judge_revision(after, key, found);
+        let matches = |number: &u64| written(key, *number).as_ref() == value;
+        if matches(&self.acknowledged) {
+            return self.check_revision(after, key, found);
         }
         let known = History { refused: after.refused.clone(), ..self.clone() };
-        if known.open(after.begun).any(|number| is(&number)) {
-            return Verdict::Right;
+        if known.pending(after.started).any(|number| matches(&number)) {
+            return Verdict::Valid;
         }
-        let (acknowledged, begun) = (self.acknowledged, after.begun);
+        let (acknowledged, started) = (self.acknowledged, after.started);
         let what = match value {
             Some(value) => format!("{} bytes", value.len()),
             None => "nothing".into(),
         };
-        let told = format!("{key} has {what}; write {acknowledged} of {begun} was acknowledged");
-        match (0..acknowledged).rev().find(is) {
-            Some(older) => Verdict::Lost(format!("{told}, and this is what write {older} made")),
-            None if value.is_none() => Verdict::Lost(told),
-            None => Verdict::Wrong(match after.refused.iter().find(|number| is(number)) {
-                Some(refused) => format!("{told}, and this is write {refused}, which was refused"),
-                None => format!("{told}, and nobody wrote this"),
+        let message =
+            format!("{key} has {what}; write {acknowledged} of {started} was acknowledged");
+        match (0..acknowledged).rev().find(matches) {
+            Some(older) => Verdict::Lost(format!("{message}, and this is from write {older}")),
+            None if value.is_none() => Verdict::Lost(message),
+            None => Verdict::Wrong(match after.refused.iter().find(|number| matches(number)) {
+                Some(refused) => {
+                    format!("{message}, and this is write {refused}, which was refused")
+                }
+                None => format!("{message}, and this was never written"),
             }),
         }
     }
 
-    /// A value that was acknowledged has the revision that it was acknowledged with, unless a later write
-    /// could have made the same.
-    fn judge_revision(&self, after: &History, key: &str, found: Option<&Entry>) -> Verdict {
-        let Some(revision) = found.map(|entry| entry.revision) else { return Verdict::Right };
-        if after.begun > self.acknowledged || revision == self.revision {
-            return Verdict::Right;
+    /// An acknowledged value must keep its revision, unless a later write could have stored the same value.
+    fn check_revision(&self, after: &History, key: &str, found: Option<&Entry>) -> Verdict {
+        let Some(revision) = found.map(|entry| entry.revision) else { return Verdict::Valid };
+        if after.started > self.acknowledged || revision == self.revision {
+            return Verdict::Valid;
         }
         let expected = self.revision;
         Verdict::Wrong(format!("{key} has revision {revision}, and was given {expected}"))
@@ -118,11 +120,11 @@ mod tests {
 
     const KEY: &str = "key";
 
-    fn history(acknowledged: u64, begun: u64, refused: &[u64]) -> History {
-        History { begun, acknowledged, revision: 10, refused: refused.to_vec() }
+    fn history(acknowledged: u64, started: u64, refused: &[u64]) -> History {
+        History { started, acknowledged, revision: 10, refused: refused.to_vec() }
     }
 
-    /// What a read finds of that write.
+    /// The result of a read after that write.
     fn entry(number: u64) -> Option<Entry> {
         written(KEY, number).map(|value| Entry {
             value,
@@ -131,7 +133,7 @@ mod tests {
         })
     }
 
-    /// The first few writes that put something, each something else.
+    /// The first four puts with distinct values.
     fn puts() -> Vec<u64> {
         (1..)
             .filter(|number| written(KEY, *number).is_some_and(|value| value.len() > 8))
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_of_all_kinds_and_can_be_told() {
+    fn writes_are_varied_and_deterministic() {
         let all: Vec<_> = (1..=5000).map(|number| written(KEY, number)).collect();
         assert_eq!(all[7], written(KEY, 8), "the same each time");
         let count = |of: fn(&Option<Bytes>) -> bool| all.iter().filter(|write| of(write)).count();
@@ -161,48 +163,48 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_there_is_right() {
+    fn allowed_values_are_accepted() {
         let [one, two, three, four] = puts()[..] else { panic!("four puts") };
         let at = history(two, two, &[]);
-        assert_eq!(at.judge(&at, KEY, entry(two).as_ref()), Verdict::Right);
-        let open = history(two, four, &[]);
+        assert_eq!(at.check_read(&at, KEY, entry(two).as_ref()), Verdict::Valid);
+        let pending = history(two, four, &[]);
         for number in [two, three, four] {
-            assert_eq!(open.judge(&open, KEY, entry(number).as_ref()), Verdict::Right);
+            assert_eq!(pending.check_read(&pending, KEY, entry(number).as_ref()), Verdict::Valid);
         }
-        // Begun and acknowledged while the read was under way.
+        // Started and acknowledged during the read.
         let before = history(one, one, &[]);
         let after = history(three, three, &[]);
         for number in [one, two, three] {
-            assert_eq!(before.judge(&after, KEY, entry(number).as_ref()), Verdict::Right);
+            assert_eq!(before.check_read(&after, KEY, entry(number).as_ref()), Verdict::Valid);
         }
         let deleted = history(delete(), delete(), &[]);
-        assert_eq!(deleted.judge(&deleted, KEY, None), Verdict::Right);
+        assert_eq!(deleted.check_read(&deleted, KEY, None), Verdict::Valid);
         let never = History::default();
-        assert_eq!(never.judge(&never, KEY, None), Verdict::Right);
+        assert_eq!(never.check_read(&never, KEY, None), Verdict::Valid);
     }
 
     #[test]
-    fn what_must_not_be_there_is_told() {
+    fn violations_are_reported() {
         let [one, two, three, four] = puts()[..] else { panic!("four puts") };
         let at = history(two, three, &[three]);
-        let judge = |found: Option<Entry>| at.judge(&at, KEY, found.as_ref());
+        let check_read = |found: Option<Entry>| at.check_read(&at, KEY, found.as_ref());
         assert!(
-            matches!(judge(entry(one)), Verdict::Lost(why) if why.contains("write 1 made") || one != 1)
+            matches!(check_read(entry(one)), Verdict::Lost(why) if why.contains("from write 1") || one != 1)
         );
-        assert!(matches!(judge(entry(three)), Verdict::Wrong(why) if why.contains("refused")));
-        assert!(matches!(judge(entry(four)), Verdict::Wrong(why) if why.contains("nobody")));
+        assert!(matches!(check_read(entry(three)), Verdict::Wrong(why) if why.contains("refused")));
+        assert!(matches!(check_read(entry(four)), Verdict::Wrong(why) if why.contains("never")));
         if !(1..=three).any(|number| written(KEY, number).is_none()) {
-            assert!(matches!(judge(None), Verdict::Lost(_)));
+            assert!(matches!(check_read(None), Verdict::Lost(_)));
         }
         let settled = history(two, two, &[]);
         let another = entry(two).map(|entry| Entry { revision: 11, ..entry });
-        assert!(matches!(settled.judge(&settled, KEY, another.as_ref()), Verdict::Wrong(_)));
+        assert!(matches!(settled.check_read(&settled, KEY, another.as_ref()), Verdict::Wrong(_)));
         let gone = history(two, two, &[]);
-        assert!(matches!(gone.judge(&gone, KEY, None), Verdict::Lost(_)));
+        assert!(matches!(gone.check_read(&gone, KEY, None), Verdict::Lost(_)));
     }
 
     #[test]
-    fn certainty_ends_with_an_open_write() {
+    fn an_unknown_outcome_makes_the_value_uncertain() {
         assert!(history(2, 2, &[]).is_certain());
         assert!(history(2, 3, &[3]).is_certain());
         assert!(!history(2, 4, &[3]).is_certain());

@@ -11,44 +11,44 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-/// Keys of one partition at most.
+/// The maximum number of keys per partition.
 pub const KEYS: usize = 3;
 
-/// What a key holds: each value is written once, and 0 stands for nothing.
+/// A key's value. Each is written once, and 0 means absent.
 pub type Number = u64;
 
-/// What was called, and what came of it. A key is told by its place among those of its partition.
+/// A call and its result. Keys are indexes within the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// A read, and what it found.
+    /// A read and its result.
     Get(usize, Number),
     /// A write of a value.
     Put(usize, Number),
-    /// A delete, and whether it is known that there was something, or nothing.
+    /// A delete, and whether the key existed, if known.
     Delete(usize, Option<bool>),
-    /// A write for a key that held something in particular.
+    /// A compare-and-swap.
     Swap {
-        /// Where.
+        /// The key.
         key: usize,
-        /// What must have been there.
+        /// The expected value.
         from: Number,
-        /// What was to be there.
+        /// The new value.
         to: Number,
-        /// Whether it is known that it was, or was not, done.
+        /// Whether it succeeded, if known.
         done: Option<bool>,
     },
-    /// What all keys held.
+    /// An atomic read of all keys.
     Page([Number; KEYS]),
 }
 
-/// A call, and when it was made.
+/// A call with its timing.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
-    /// What was called.
+    /// The call.
     pub call: Call,
-    /// When.
+    /// The invocation time.
     pub invoked: Duration,
-    /// When the answer came; none if it may come true at any time, or never.
+    /// The response time, or `None` if the call may take effect at any time, or never.
     pub returned: Option<Duration>,
 }
 
@@ -85,51 +85,51 @@ impl Specification for Registers {
     }
 }
 
-/// Whether one partition, empty at first, can have done all of this.
+/// Checks that the history of an initially empty partition is linearizable.
 ///
 /// # Errors
-/// What it can have done up to which operation, and that one.
+/// The first violating operation and those preceding it.
 pub fn check(operations: &[Operation]) -> Result<(), String> {
     if is_linearizable(operations) {
         return Ok(());
     }
-    // What holds for a history holds for what had come of it at any time.
-    let mut ends: Vec<Duration> = operations.iter().filter_map(|one| one.returned).collect();
+    // Linearizability is prefix-closed, so binary search finds the first violation.
+    let mut ends: Vec<Duration> = operations.iter().filter_map(|op| op.returned).collect();
     ends.sort_unstable();
     let wrong = ends.partition_point(|end| is_linearizable(&until(operations, *end)));
-    let last = operations.iter().find(|one| one.returned == ends.get(wrong).copied());
+    let last = operations.iter().find(|op| op.returned == ends.get(wrong).copied());
     let mut before = until(operations, ends.get(wrong).copied().unwrap_or_default());
-    before.sort_unstable_by_key(|one| one.returned.unwrap_or(Duration::MAX));
-    let open = before.iter().filter(|one| one.returned.is_none()).count();
-    let shown = before.len().saturating_sub(open + 24);
-    let lines: Vec<_> = before.iter().skip(shown).map(|one| format!("{one:?}")).collect();
+    before.sort_unstable_by_key(|op| op.returned.unwrap_or(Duration::MAX));
+    let pending = before.iter().filter(|op| op.returned.is_none()).count();
+    let shown = before.len().saturating_sub(pending + 24);
+    let lines: Vec<_> = before.iter().skip(shown).map(|op| format!("{op:?}")).collect();
     Err(format!("not linearizable with {last:?}, after\n{}", lines.join("\n")))
 }
 
-/// What was known of it at that time.
+/// The history as known at time `end`.
 fn until(operations: &[Operation], end: Duration) -> Vec<Operation> {
-    let begun = operations.iter().filter(|one| one.invoked <= end);
-    let known = begun.filter_map(|one| {
-        if one.returned.is_some_and(|returned| returned <= end) {
-            return Some(*one);
+    let started = operations.iter().filter(|op| op.invoked <= end);
+    let known = started.filter_map(|op| {
+        if op.returned.is_some_and(|returned| returned <= end) {
+            return Some(*op);
         }
-        let call = match one.call {
+        let call = match op.call {
             Call::Get(..) | Call::Page(_) => return None,
             Call::Delete(key, _) => Call::Delete(key, None),
             Call::Swap { key, from, to, .. } => Call::Swap { key, from, to, done: None },
             put @ Call::Put(..) => put,
         };
-        Some(Operation { call, returned: None, ..*one })
+        Some(Operation { call, returned: None, ..*op })
     });
     known.collect()
 }
 
 fn is_linearizable(operations: &[Operation]) -> bool {
-    // Each write without an answer doubles what there is to try. One that nobody has seen may come last, so that it need
-    // not be tried; unless others have noticed it all the same, such as a delete that found something.
-    let seen: HashSet<Number> = operations.iter().flat_map(|one| found(&one.call)).collect();
-    let matters = |one: &&Operation| match one.call {
-        _ if one.returned.is_some() => true,
+    // Each pending write doubles the search space, so first try without those never read: they can be ordered last.
+    // That fails if one was observed indirectly, such as by a delete that found the key.
+    let seen: HashSet<Number> = operations.iter().flat_map(|op| found(&op.call)).collect();
+    let matters = |op: &&Operation| match op.call {
+        _ if op.returned.is_some() => true,
         Call::Put(_, to) | Call::Swap { to, .. } => seen.contains(&to),
         _ => false,
     };
@@ -137,7 +137,7 @@ fn is_linearizable(operations: &[Operation]) -> bool {
     can_be_ordered(&fewer) || fewer.len() < operations.len() && can_be_ordered(operations)
 }
 
-/// The values that a call has come upon.
+/// The values that a call observed.
 fn found(call: &Call) -> Vec<Number> {
     match *call {
         Call::Get(_, found) => vec![found],
@@ -148,11 +148,11 @@ fn found(call: &Call) -> Vec<Number> {
 }
 
 fn can_be_ordered(operations: &[Operation]) -> bool {
-    // What begins at the moment at which something else ends may have come before it.
+    // Operations that touch at one timestamp count as concurrent.
     let mut events: Vec<(Duration, bool, usize)> = Vec::with_capacity(2 * operations.len());
-    for (number, one) in operations.iter().enumerate() {
-        events.push((one.invoked, false, number));
-        events.push((one.returned.unwrap_or(Duration::MAX), true, number));
+    for (number, op) in operations.iter().enumerate() {
+        events.push((op.invoked, false, number));
+        events.push((op.returned.unwrap_or(Duration::MAX), true, number));
     }
     events.sort_unstable();
     let action = |(_, ends, number): (Duration, bool, usize)| {
@@ -177,16 +177,16 @@ mod tests {
     }
 
     #[test]
-    fn right_is_right() {
+    fn linearizable_histories_are_accepted() {
         let (get, put) = (|number| Call::Get(0, number), |number| Call::Put(0, number));
         let right: [&[Operation]; 7] = [
             &[at(get(0), 1, 2), at(put(1), 3, 4), at(get(1), 5, 6)],
             // A read may see either side of a write that it overlaps.
             &[at(put(1), 1, 9), at(get(0), 2, 3), at(get(1), 4, 5)],
             &[at(put(1), 1, 9), at(put(2), 1, 9), at(get(2), 2, 3), at(get(1), 4, 5)],
-            // An unknown outcome may come true late, or never.
+            // A write with an unknown outcome may take effect late, or never.
             &[at(put(1), 1, 0), at(put(2), 2, 3), at(get(2), 4, 5), at(get(1), 6, 7)],
-            // Even if nobody has read it.
+            // Even if it is never read.
             &[at(put(1), 1, 0), at(Call::Delete(0, Some(true)), 2, 3), at(get(0), 4, 5)],
             &[at(put(1), 1, 2), at(swap(1, 2, None), 3, 0), at(get(1), 4, 5)],
             &[
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_is_found_out() {
+    fn violations_are_detected() {
         let (get, put) = (|number| Call::Get(0, number), |number| Call::Put(0, number));
         let wrong: [&[Operation]; 10] = [
             // A stale read, a lost write, a value from nowhere, a value from the future.
@@ -212,21 +212,21 @@ mod tests {
             &[at(put(1), 1, 2), at(get(0), 3, 4)],
             &[at(get(7), 1, 2)],
             &[at(get(1), 1, 2), at(put(1), 3, 4)],
-            // Back to what had been overwritten.
+            // An overwritten value reappears.
             &[at(put(1), 1, 9), at(get(1), 2, 3), at(get(0), 4, 5)],
-            // Both took the same value away.
+            // Two swaps from the same value succeed.
             &[at(put(1), 1, 2), at(swap(1, 2, Some(true)), 3, 6), at(swap(1, 3, Some(true)), 4, 7)],
-            // A conflict with nothing.
+            // A spurious conflict.
             &[at(put(1), 1, 2), at(swap(1, 2, Some(false)), 3, 4)],
-            // What was deleted is there.
+            // A deleted value is read.
             &[at(put(1), 1, 2), at(Call::Delete(0, Some(true)), 3, 4), at(get(1), 5, 6)],
             &[at(put(1), 1, 2), at(Call::Delete(0, Some(false)), 3, 4)],
             // A page with the later of two writes, and without the earlier one.
             &[at(put(1), 1, 2), at(Call::Put(1, 2), 3, 4), at(Call::Page([0, 2, 0]), 1, 9)],
         ];
         for history in wrong {
-            let told = check(history).unwrap_err();
-            assert!(told.contains("not linearizable with Some"), "{told}");
+            let message = check(history).unwrap_err();
+            assert!(message.contains("not linearizable with Some"), "{message}");
         }
     }
 }

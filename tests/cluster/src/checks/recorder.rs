@@ -15,22 +15,22 @@ use rand::{RngExt, SeedableRng};
 use super::linearizability::{Call, KEYS, Number, Operation};
 use crate::wait::eventually;
 
-/// How long one call may take: a write that takes longer may be done at any time.
-const CALL: Duration = Duration::from_secs(1);
-/// How long a story waits for calls to go on.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A write that times out may still be applied at any time.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a scenario waits for progress.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How a read is done, by the toss of a die.
+/// Randomly chooses the options of a read.
 pub type Mode = fn(&mut SmallRng) -> (Consistency, Prefer);
 
 /// Bytes of a large value: more than the first page of a scan takes from each of four partitions.
 const LARGE: usize = 17 * 1024;
 
-/// A few keys of each partition that nobody else uses.
+/// A few dedicated keys in each partition.
 pub struct Keys {
     prefix: String,
     partitions: Vec<Vec<Bytes>>,
-    /// Bytes of a value, at least.
+    /// The minimum value size.
     bytes: usize,
 }
 
@@ -57,17 +57,17 @@ impl Keys {
         Keys { bytes: LARGE, ..self }
     }
 
-    /// A value that says its number.
+    /// Encodes a number as a padded value.
     fn value(&self, number: Number) -> Bytes {
         Bytes::from(format!("{number:<bytes$}", bytes = self.bytes))
     }
 
-    /// What each partition holds, of all that was found.
+    /// Groups scan results by partition.
     fn pages(&self, found: &BTreeMap<Bytes, Number>) -> Vec<[Number; KEYS]> {
         let page = |keys: &Vec<Bytes>| {
             let mut page = [0; KEYS];
-            for (place, key) in page.iter_mut().zip(keys) {
-                *place = found.get(key).copied().unwrap_or_default();
+            for (slot, key) in page.iter_mut().zip(keys) {
+                *slot = found.get(key).copied().unwrap_or_default();
             }
             page
         };
@@ -75,7 +75,7 @@ impl Keys {
     }
 }
 
-/// Tells a story how far the callers have come.
+/// Lets a scenario wait for the clients' progress.
 pub struct Progress<'a> {
     done: &'a AtomicU64,
 }
@@ -84,30 +84,29 @@ impl Progress<'_> {
     /// Waits for that many more writes to be acknowledged.
     ///
     /// # Panics
-    /// If they are not in a minute.
+    /// After a minute.
     #[track_caller]
     pub fn wait_for_more(&self, writes: u64) {
         let until = self.done.load(Ordering::Relaxed) + writes;
-        eventually(PATIENCE, "writes to go on", || match self.done.load(Ordering::Relaxed) {
+        eventually(TIMEOUT, "writes to continue", || match self.done.load(Ordering::Relaxed) {
             done if done >= until => Ok(()),
             done => Err(format!("{done} of {until}")),
         });
     }
 }
 
-/// Has all of these clients at work on the keys, each in a thread of its own, while the story goes on; then tells
-/// what was done to each partition.
+/// Runs each client on its own thread for the duration of the scenario. Returns each partition's history.
 ///
 /// # Panics
-/// If a call fails with something that it may not fail with here.
+/// If a call fails with an unexpected error.
 pub fn record(
     clients: &[Client],
     keys: &Keys,
     seed: u64,
     mode: Mode,
-    story: impl FnOnce(&Progress<'_>),
+    scenario: impl FnOnce(&Progress<'_>),
 ) -> Vec<Vec<Operation>> {
-    let (done, over, next) = (AtomicU64::new(0), AtomicBool::new(false), AtomicU64::new(1));
+    let (done, stop, next) = (AtomicU64::new(0), AtomicBool::new(false), AtomicU64::new(1));
     let start = Instant::now();
     let mut all = vec![Vec::new(); keys.partitions.len()];
     thread::scope(|scope| {
@@ -115,22 +114,22 @@ pub fn record(
             .iter()
             .zip(seed..)
             .map(|(client, seed)| {
-                let (done, over, next) = (&done, &over, &next);
+                let (done, stop, next) = (&done, &stop, &next);
                 scope.spawn(move || {
                     let random = SmallRng::seed_from_u64(seed);
                     let (seen, record) = (BTreeMap::new(), Vec::new());
                     let mut caller =
                         Caller { client, keys, start, next, random, seen, mode, record };
-                    while !over.load(Ordering::Relaxed) {
-                        let written = caller.turn();
+                    while !stop.load(Ordering::Relaxed) {
+                        let written = caller.step();
                         done.fetch_add(u64::from(written), Ordering::Relaxed);
                     }
                     caller.record
                 })
             })
             .collect();
-        let end = End(&over);
-        story(&Progress { done: &done });
+        let end = StopOnDrop(&stop);
+        scenario(&Progress { done: &done });
         drop(end);
         for caller in callers {
             for (partition, operation) in caller.join().unwrap() {
@@ -141,16 +140,16 @@ pub fn record(
     all
 }
 
-/// Tells threads that go on until then that it is over; also when the story fails.
-pub struct End<'a>(pub &'a AtomicBool);
+/// Sets a stop flag when dropped, so that threads also exit if the test panics.
+pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
-impl Drop for End<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-/// One who calls, and remembers what he saw last.
+/// A client thread, with the last value that it saw for each key.
 struct Caller<'a> {
     client: &'a Client,
     keys: &'a Keys,
@@ -163,15 +162,19 @@ struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Makes a call, and says whether it was a write that was acknowledged.
-    fn turn(&mut self) -> bool {
+    /// Makes a random call. Returns whether it was an acknowledged write.
+    fn step(&mut self) -> bool {
         let keys = self.keys;
         let partition = self.random.random_range(0..keys.partitions.len());
         let key = self.random.random_range(0..KEYS);
         let name = keys.partitions[partition][key].clone();
         let (consistency, prefer) = (self.mode)(&mut self.random);
-        let options =
-            CallOptions { timeout: Some(CALL), consistency, prefer, ..CallOptions::default() };
+        let options = CallOptions {
+            timeout: Some(CALL_TIMEOUT),
+            consistency,
+            prefer,
+            ..CallOptions::default()
+        };
         let invoked = self.start.elapsed();
         match self.random.random_range(0..100) {
             0..10 => {
@@ -179,9 +182,9 @@ impl Caller<'_> {
                 for partition in 0..keys.partitions.len() {
                     let page = match &pages {
                         Ok(pages) => Ok(pages[partition]),
-                        Err(error) => Err(error.again()),
+                        Err(error) => Err(error.duplicate()),
                     };
-                    self.note_page(partition, invoked, page);
+                    self.record_page(partition, invoked, page);
                 }
                 false
             }
@@ -192,7 +195,7 @@ impl Caller<'_> {
                     self.seen.insert(name, seen);
                     Call::Get(key, seen.0)
                 });
-                self.note(partition, invoked, found, None);
+                self.record_call(partition, invoked, found, None);
                 false
             }
             50..70 => {
@@ -202,7 +205,7 @@ impl Caller<'_> {
                     self.seen.insert(name, (to, revision));
                     Call::Put(key, to)
                 });
-                self.note(partition, invoked, put, Some(Call::Put(key, to)))
+                self.record_call(partition, invoked, put, Some(Call::Put(key, to)))
             }
             70..90 => {
                 let to = self.next.fetch_add(1, Ordering::Relaxed);
@@ -217,21 +220,20 @@ impl Caller<'_> {
                     Err(error) if error.kind() == Kind::Conflict => Ok(call(Some(false))),
                     Err(error) => Err(error),
                 };
-                self.note(partition, invoked, put, Some(call(None)))
+                self.record_call(partition, invoked, put, Some(call(None)))
             }
             _ => {
                 let deleted = self.client.delete(name, options).wait();
                 let deleted = deleted.map(|found| Call::Delete(key, Some(found)));
-                self.note(partition, invoked, deleted, Some(Call::Delete(key, None)))
+                self.record_call(partition, invoked, deleted, Some(Call::Delete(key, None)))
             }
         }
     }
 
-    /// All that there is of the keys.
     fn scan(&self, consistency: Consistency, prefer: Prefer) -> Result<BTreeMap<Bytes, Number>> {
         let scan = self.client.scan(ScanOptions {
             prefix: Some(Bytes::from(self.keys.prefix.clone())),
-            timeout: Some(CALL),
+            timeout: Some(CALL_TIMEOUT),
             consistency,
             prefer,
             ..ScanOptions::default()
@@ -246,35 +248,34 @@ impl Caller<'_> {
         }
     }
 
-    /// Writes down what a scan found in a partition. If that took several pages, each may be of another moment, and
-    /// nobody sees where one ends: so each key is a read of its own.
-    fn note_page(&mut self, partition: usize, invoked: Duration, page: Result<[Number; KEYS]>) {
+    /// Records a partition's scan result. Large values span several pages, which are read at different times and
+    /// have invisible boundaries, so each key is then recorded as a separate read.
+    fn record_page(&mut self, partition: usize, invoked: Duration, page: Result<[Number; KEYS]>) {
         match page {
             Ok(found) if self.keys.bytes > 0 => {
                 for (key, found) in found.into_iter().enumerate() {
-                    self.note(partition, invoked, Ok(Call::Get(key, found)), None);
+                    self.record_call(partition, invoked, Ok(Call::Get(key, found)), None);
                 }
             }
-            page => drop(self.note(partition, invoked, page.map(Call::Page), None)),
+            page => drop(self.record_call(partition, invoked, page.map(Call::Page), None)),
         }
     }
 
-    /// Writes down what came of a call. `open` is what it may still come to if that is not known. Says whether it
-    /// is.
-    fn note(
+    /// Records a call's result, or `pending` if it timed out. Returns whether the call completed.
+    fn record_call(
         &mut self,
         partition: usize,
         invoked: Duration,
-        came: Result<Call>,
-        open: Option<Call>,
+        result: Result<Call>,
+        pending: Option<Call>,
     ) -> bool {
         let returned = self.start.elapsed();
-        let operation = match (came, open) {
+        let operation = match (result, pending) {
             (Ok(call), _) => Operation { call, invoked, returned: Some(returned) },
             (Err(error), Some(call)) if error.kind() == Kind::Timeout => {
                 Operation { call, invoked, returned: None }
             }
-            // "Not applied" is a promise, and is held to it: what is seen of it later is found out.
+            // These errors guarantee "not applied". The call is left out, so any effect of it is a violation.
             (Err(error), _) => {
                 let expected = [Kind::Timeout, Kind::Unavailable, Kind::Overloaded];
                 assert!(expected.contains(&error.kind()), "{error}");
@@ -287,7 +288,7 @@ impl Caller<'_> {
 }
 
 /// # Panics
-/// If that is no value of ours.
+/// If the value is not a number.
 fn number(value: &Bytes) -> Number {
     std::str::from_utf8(value).unwrap().trim_end().parse().unwrap()
 }

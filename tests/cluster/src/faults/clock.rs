@@ -10,54 +10,53 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvcore::api::Limits;
-use kvcore::client::{Client, Router, Way};
+use kvcore::client::{Client, Router, RoutingMode};
 use kvcore::rpc::{Certificates, Identity, Pool, Security};
-use kvcore::types::{Clock, Seam};
+use kvcore::types::{Clock, Environment};
 use tempfile::NamedTempFile;
 
-use crate::direct::system_seam;
+use crate::direct::system_env;
 use crate::tls::credentials;
 
-/// Where Debian has the layer, below the folder of each architecture.
-const LAYER: &str = "faketime/libfaketimeMT.so.1";
+/// The library's path within Debian's per-architecture directory.
+const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
-/// What time it is for one process.
+/// An adjustable wall clock for one process.
 #[derive(Clone, Debug)]
-pub struct Calendar {
+pub struct FakeClock {
     file: PathBuf,
 }
 
-impl Calendar {
-    /// One that is right, kept in that file.
+impl FakeClock {
+    /// A clock with no offset, stored in `file`.
     ///
     /// # Panics
     /// If it cannot be written.
-    pub fn new(file: &Path) -> Calendar {
-        let calendar = Calendar { file: file.into() };
-        calendar.set(0);
-        calendar
+    pub fn new(file: &Path) -> FakeClock {
+        let clock = FakeClock { file: file.into() };
+        clock.set(0);
+        clock
     }
 
-    /// Sets it so many seconds ahead of the machine's, or back if that is negative. From then on, whoever goes by it
-    /// sees that.
+    /// Sets the offset from the system clock. It takes effect immediately.
     ///
     /// # Panics
     /// If it cannot be written.
     pub fn set(&self, seconds: i64) {
-        let folder = self.file.parent().expect("it is in a folder");
-        let file = NamedTempFile::new_in(folder).unwrap();
+        let dir = self.file.parent().expect("the file has a parent");
+        let file = NamedTempFile::new_in(dir).unwrap();
         fs::write(file.path(), format!("{seconds:+}\n")).unwrap();
-        // Renamed, so that no process sees half of it.
+        // An atomic rename prevents partial reads.
         file.persist(&self.file).unwrap();
     }
 
-    /// What a process needs in its environment to go by it.
+    /// The environment variables that make a process use this clock.
     ///
     /// # Panics
-    /// If the layer is not installed.
+    /// If `libfaketime` is not installed.
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
         vec![
-            ("LD_PRELOAD", layer().into()),
+            ("LD_PRELOAD", library().into()),
             ("FAKETIME_TIMESTAMP_FILE", self.file.clone().into()),
             ("FAKETIME_NO_CACHE", "1".into()),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
@@ -66,7 +65,7 @@ impl Calendar {
     }
 }
 
-/// A clock whose wall time is ahead by so many seconds.
+/// A clock with a wall time offset in seconds.
 #[derive(Debug)]
 struct Shifted(Arc<dyn Clock>, i64);
 
@@ -80,23 +79,26 @@ impl Clock for Shifted {
     }
 }
 
-/// A thin client in this process whose wall clock is so many seconds ahead, or behind if that is negative.
+/// A thin client in this process whose wall clock is offset by `seconds`.
 ///
 /// # Panics
 /// If it cannot connect.
 pub async fn client_with_wrong_clock(endpoints: &str, seconds: i64) -> Client {
-    let (right, limits) = (system_seam(), Limits::default());
-    let seam = Seam { clock: Arc::new(Shifted(right.clock, seconds)), entropy: right.entropy };
+    let (system, limits) = (system_env(), Limits::default());
+    let env =
+        Environment { clock: Arc::new(Shifted(system.clock, seconds)), entropy: system.entropy };
     let tls = Certificates::load(&credentials(endpoints).tls, None).await.unwrap();
     let security = Security { tls, ..Security::default() };
-    let pool = Pool::with_security(Identity::default(), None, &limits, seam.clone(), security);
+    let pool = Pool::with_security(Identity::default(), None, &limits, env.clone(), security);
     let endpoints = endpoints.split(',').map(str::to_owned).collect();
     let router = Router::connect(pool, endpoints, Duration::from_secs(30)).await.unwrap();
-    Client::new(Way::Routed(router), limits, seam)
+    Client::new(RoutingMode::Routed(router), limits, env)
 }
 
-fn layer() -> PathBuf {
-    let folders = fs::read_dir("/usr/lib").unwrap().flatten();
-    let mut layers = folders.map(|folder| folder.path().join(LAYER));
-    layers.find(|layer| layer.exists()).expect("libfaketime is installed: `make setup` does that")
+fn library() -> PathBuf {
+    let dirs = fs::read_dir("/usr/lib").unwrap().flatten();
+    let mut libraries = dirs.map(|dir| dir.path().join(LIBRARY));
+    libraries
+        .find(|library| library.exists())
+        .expect("libfaketime is installed: `make setup` does that")
 }

@@ -14,21 +14,21 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::node::Seat;
+use crate::node::TestNode;
 
 /// Reads that one direction of a connection holds while they are delayed.
 const QUEUED_READS: usize = 256;
 
-/// The relays of a few seats.
+/// The relays in front of a set of nodes.
 #[derive(Clone, Default)]
 pub struct Network {
-    wires: Arc<Wires>,
+    shared: Arc<Shared>,
 }
 
 #[derive(Default)]
-struct Wires {
-    cut: Mutex<Option<Arc<Target>>>,
-    mended: Condvar,
+struct Shared {
+    isolated: Mutex<Option<Arc<Target>>>,
+    healed: Condvar,
     delay: Mutex<Duration>,
     /// A process whose connections have their own delay.
     distant: Mutex<Option<(Arc<Target>, Duration)>>,
@@ -36,18 +36,17 @@ struct Wires {
 
 /// The process that a fault affects.
 struct Target {
-    /// Where it listens.
-    inside: String,
-    /// Its process.
+    /// Its address behind the relay.
+    backend: String,
     pid: u32,
     /// Whether the process opened a connection, by its ports. Finding out is too slow to do for every packet.
     opened: Mutex<HashMap<[u16; 2], bool>>,
 }
 
 impl Target {
-    /// Whether it is at an end of a connection that was opened between those ports, and goes on to that address.
-    fn concerns(&self, ports: [u16; 2], to: &str) -> bool {
-        if self.inside == to {
+    /// Whether the process is an endpoint of the connection with these ports that is relayed to `to`.
+    fn is_endpoint(&self, ports: [u16; 2], to: &str) -> bool {
+        if self.backend == to {
             return true;
         }
         let known = self.opened.lock().get(&ports).copied();
@@ -58,70 +57,71 @@ impl Target {
 }
 
 impl Network {
-    /// Cuts off the node that sits there.
+    /// Isolates a node.
     ///
     /// # Panics
-    /// If the seat is not on this network, nobody sits there, or another one is cut off already.
+    /// If the node is not on this network or not running, or another one is already isolated.
     #[track_caller]
-    pub fn cut(&self, seat: &Seat) {
-        let inside = seat.inside.clone().expect("the seat is on a network");
-        let cut = Target { inside, pid: seat.pid(), opened: Mutex::default() };
-        let before = self.wires.cut.lock().replace(Arc::new(cut));
+    pub fn isolate(&self, node: &TestNode) {
+        let backend = node.backend.clone().expect("the node is on a network");
+        let isolated = Target { backend, pid: node.pid(), opened: Mutex::default() };
+        let before = self.shared.isolated.lock().replace(Arc::new(isolated));
         assert!(before.is_none(), "one at a time");
     }
 
     /// Delays everything in each direction by that long.
     pub fn delay(&self, delay: Duration) {
-        *self.wires.delay.lock() = delay;
+        *self.shared.delay.lock() = delay;
     }
 
-    /// Gives the connections of one process another delay. `inside` is its address behind the relay.
-    pub fn delay_process(&self, pid: u32, inside: &str, delay: Duration) {
-        let target = Target { inside: inside.into(), pid, opened: Mutex::default() };
-        *self.wires.distant.lock() = Some((Arc::new(target), delay));
+    /// Gives the connections of one process another delay. `backend` is its address behind the relay.
+    pub fn delay_process(&self, pid: u32, backend: &str, delay: Duration) {
+        let target = Target { backend: backend.into(), pid, opened: Mutex::default() };
+        *self.shared.distant.lock() = Some((Arc::new(target), delay));
     }
 
-    /// Mends it. The connections that were cut meanwhile are closed.
-    pub fn mend(&self) {
-        *self.wires.cut.lock() = None;
-        self.wires.mended.notify_all();
+    /// Heals the partition and closes the connections that it blocked.
+    pub fn heal(&self) {
+        *self.shared.isolated.lock() = None;
+        self.shared.healed.notify_all();
     }
 
-    /// Takes connections at one address, and carries what comes to another one.
+    /// Relays connections from `frontend` to `backend`.
     ///
     /// # Panics
-    /// If `outside` cannot be bound.
-    pub fn relay(&self, outside: &str, inside: &str) {
-        let listener = TcpListener::bind(outside).unwrap();
-        let (wires, to) = (self.wires.clone(), inside.to_owned());
+    /// If `frontend` cannot be bound.
+    pub fn relay(&self, frontend: &str, backend: &str) {
+        let listener = TcpListener::bind(frontend).unwrap();
+        let (shared, to) = (self.shared.clone(), backend.to_owned());
         thread::spawn(move || {
-            for near in listener.incoming().map_while(Result::ok) {
-                let (wires, to) = (wires.clone(), to.clone());
-                thread::spawn(move || wires.connect(near, &to));
+            for client in listener.incoming().map_while(Result::ok) {
+                let (shared, to) = (shared.clone(), to.clone());
+                thread::spawn(move || shared.connect(client, &to));
             }
         });
     }
 }
 
-impl Wires {
-    fn connect(self: Arc<Self>, near: TcpStream, to: &str) {
-        let Some(ports) = ports(&near) else { return };
-        // Who dials has not closed its end yet, so the kernel still knows whose that is.
-        if let Some(cut) = &*self.cut.lock() {
+impl Shared {
+    fn connect(self: Arc<Self>, client: TcpStream, to: &str) {
+        let Some(ports) = ports(&client) else { return };
+        // The dialer's socket is still open, so its owner can be looked up.
+        if let Some(isolated) = &*self.isolated.lock() {
             // An earlier connection may have had the same ports.
-            cut.opened.lock().remove(&ports);
+            isolated.opened.lock().remove(&ports);
         }
-        if !self.carries(ports, to) {
+        if !self.may_forward(ports, to) {
             return;
         }
-        let Ok(far) = TcpStream::connect(to) else { return };
-        let (near_too, far_too) = (near.try_clone().unwrap(), far.try_clone().unwrap());
-        let (wires, there) = (self.clone(), to.to_owned());
-        thread::spawn(move || wires.carry(near_too, far_too, ports, &there));
-        self.carry(far, near, ports, to);
+        let Ok(server) = TcpStream::connect(to) else { return };
+        let (client_clone, server_clone) =
+            (client.try_clone().unwrap(), server.try_clone().unwrap());
+        let (shared, target) = (self.clone(), to.to_owned());
+        thread::spawn(move || shared.forward(client_clone, server_clone, ports, &target));
+        self.forward(server, client, ports, to);
     }
 
-    fn carry(&self, mut source: TcpStream, mut sink: TcpStream, ports: [u16; 2], to: &str) {
+    fn forward(&self, mut source: TcpStream, mut sink: TcpStream, ports: [u16; 2], to: &str) {
         drop(sink.set_nodelay(true));
         let (queue, delayed) = mpsc::sync_channel::<(Instant, Vec<u8>)>(QUEUED_READS);
         let writer = thread::spawn(move || {
@@ -136,9 +136,9 @@ impl Wires {
         let mut buffer = vec![0; 64 * 1024];
         while let Ok(read) = source.read(&mut buffer)
             && read > 0
-            && self.carries(ports, to)
+            && self.may_forward(ports, to)
         {
-            let distant = self.distant.lock().clone().filter(|(it, _)| it.concerns(ports, to));
+            let distant = self.distant.lock().clone().filter(|(it, _)| it.is_endpoint(ports, to));
             let delay = distant.map_or_else(|| *self.delay.lock(), |(_, delay)| delay);
             if queue.send((Instant::now() + delay, buffer[..read].to_vec())).is_err() {
                 break;
@@ -149,28 +149,28 @@ impl Wires {
         drop(source.shutdown(Shutdown::Both));
     }
 
-    /// Whether that connection is whole. If it is cut, this says so only when it is mended: until then either
-    /// end takes the other for silent, and not for closed.
-    fn carries(&self, ports: [u16; 2], to: &str) -> bool {
-        let cut = self.cut.lock().clone();
-        if !cut.is_some_and(|cut| cut.concerns(ports, to)) {
+    /// Whether the connection may forward data. If it is partitioned, this blocks until the partition heals, so
+    /// that both ends see a hang instead of a close.
+    fn may_forward(&self, ports: [u16; 2], to: &str) -> bool {
+        let isolated = self.isolated.lock().clone();
+        if !isolated.is_some_and(|isolated| isolated.is_endpoint(ports, to)) {
             return true;
         }
-        let mut cut = self.cut.lock();
-        while cut.is_some() {
-            self.mended.wait(&mut cut);
+        let mut isolated = self.isolated.lock();
+        while isolated.is_some() {
+            self.healed.wait(&mut isolated);
         }
         false
     }
 }
 
-/// The port of whoever opened a connection that was taken here, and the one that he called.
-pub(crate) fn ports(taken: &TcpStream) -> Option<[u16; 2]> {
-    Some([taken.peer_addr().ok()?.port(), taken.local_addr().ok()?.port()])
+/// The source and destination ports of an accepted connection.
+pub(crate) fn ports(accepted: &TcpStream) -> Option<[u16; 2]> {
+    Some([accepted.peer_addr().ok()?.port(), accepted.local_addr().ok()?.port()])
 }
 
-/// Whether a process has opened the TCP connection between those ports, IPv4. One port alone does not tell: the kernel gives it
-/// to several connections if they go to different places.
+/// Whether a process opened the IPv4 TCP connection with these ports. Both are needed, because connections to
+/// different destinations can share a source port.
 pub(crate) fn owns(pid: u32, [from, to]: [u16; 2]) -> bool {
     let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
     let ends = [from, to].map(|port| format!(":{port:04X}"));

@@ -1,11 +1,12 @@
 //! Injects power failures and disk faults.
 //!
 //! SIGKILL preserves the page cache, so it cannot distinguish synced from unsynced writes. A node with a
-//! [`Power`] runs under a libc shim (`power/`, in C) that records only synced data and directory entries.
-//! [`Power::cut`] replaces the node's directory with that record; [`Power::tear`] adds some unsynced writes.
+//! [`FaultyDisk`] runs under a libc shim (`power/`, in C) that records only synced data and directory entries.
+//! [`FaultyDisk::cut_power`] replaces the node's directory with that record; [`FaultyDisk::tear_writes`]
+//! adds some unsynced writes.
 //!
 //! The same shim makes a disk fail: it drops syncs, returns EIO or ENOSPC, or lets a call hang, by
-//! [rules](Power::rule) that a test changes while the node runs.
+//! [rules](FaultyDisk::set_rules) that a test changes while the node runs.
 
 use std::ffi::OsString;
 use std::fs;
@@ -17,48 +18,48 @@ use tempfile::NamedTempFile;
 
 use super::store::{Store, Tear};
 
-/// The directory of one seat, and what of it is durable.
+/// A node's directory and the record of its durable contents.
 ///
 /// ```text
 /// BASE/live/data   the node's data directory
-/// BASE/store/      what is durable, of all in live/
-/// BASE/control     the rules in force
-/// BASE/met         when they applied
+/// BASE/store/      the durable contents of live/
+/// BASE/control     the active rules
+/// BASE/met         the log of rule hits
 /// ```
 #[derive(Clone, Debug)]
-pub struct Power {
+pub struct FaultyDisk {
     base: PathBuf,
 }
 
-impl Power {
-    /// A supply for what will lie in `base`, which is made; the data directory is there and empty.
+impl FaultyDisk {
+    /// Creates `base` with an empty data directory.
     ///
     /// # Panics
-    /// If the file system does not let it.
-    pub fn new(base: &Path) -> Power {
+    /// On an I/O error.
+    pub fn new(base: &Path) -> FaultyDisk {
         fs::create_dir_all(base.join("live/data")).unwrap();
         fs::create_dir(base.join("store")).unwrap();
-        // The layer compares paths as the kernel gives them.
-        Power { base: base.canonicalize().unwrap() }
+        // The shim compares canonical paths.
+        FaultyDisk { base: base.canonicalize().unwrap() }
     }
 
-    /// Where the node's data directory is.
+    /// The node's data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.live().join("data")
     }
 
-    /// What is watched: the data directory and its name.
+    /// The tracked directory: the parent of the data directory.
     pub fn live(&self) -> PathBuf {
         self.base.join("live")
     }
 
-    /// What a process needs in its environment to be on this supply.
+    /// The environment variables that make a process use this disk.
     ///
     /// # Panics
-    /// If the layer does not compile.
+    /// If the shim does not compile.
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
         vec![
-            ("LD_PRELOAD", layer().into()),
+            ("LD_PRELOAD", shim().into()),
             ("POWER_LIVE", self.live().into()),
             ("POWER_STORE", self.base.join("store").into()),
             ("POWER_CONTROL", self.base.join("control").into()),
@@ -66,72 +67,70 @@ impl Power {
         ]
     }
 
-    /// Makes these rules the ones in force, instead of those before. `power/rules.c` says what they may be;
-    /// paths begin with `/data`.
+    /// Replaces the active rules. See `power/rules.c` for the syntax; paths begin with `/data`.
     ///
     /// # Panics
     /// If they cannot be written.
-    pub fn rule(&self, rules: &[&str]) {
+    pub fn set_rules(&self, rules: &[&str]) {
         let file = NamedTempFile::new_in(&self.base).unwrap();
         fs::write(file.path(), rules.join("\n")).unwrap();
-        // There may be none yet.
+        // The file may not exist yet.
         drop(fs::remove_file(self.base.join("met")));
-        // Renamed, so that no process sees half of it.
+        // An atomic rename prevents partial reads.
         file.persist(self.base.join("control")).unwrap();
     }
 
-    /// How often rules have applied since they were given.
-    pub fn met(&self) -> usize {
-        self.met_by("").len()
+    /// How often the rules have matched since they were set.
+    pub fn hits(&self) -> usize {
+        self.hit_paths("").len()
     }
 
-    /// The paths at which rules of that action have.
-    pub fn met_by(&self, action: &str) -> Vec<String> {
-        // Nothing is there before the first time.
-        let met = fs::read_to_string(self.base.join("met")).unwrap_or_default();
-        let lines = met.lines().filter(|line| line.starts_with(action));
+    /// The paths matched by rules with this action.
+    pub fn hit_paths(&self, action: &str) -> Vec<String> {
+        // The first hit creates the file.
+        let hits = fs::read_to_string(self.base.join("met")).unwrap_or_default();
+        let lines = hits.lines().filter(|line| line.starts_with(action));
         lines.filter_map(|line| line.split(' ').nth(2)).map(Into::into).collect()
     }
 
-    /// Whether a process has begun to work on this supply since the last cut.
+    /// Whether a process has used this disk since the last power cut.
     pub fn in_use(&self) -> bool {
         self.base.join("store/root").exists()
     }
 
-    /// Cuts the power of a process that is no more: what was not durable is gone.
+    /// Discards all unsynced writes. The process must have exited.
     ///
     /// # Panics
-    /// If the supply was not in use, or the file system fails.
-    pub fn cut(&self) {
+    /// If the disk was not in use, or the file system fails.
+    pub fn cut_power(&self) {
         self.replace(None, None);
     }
 
-    /// Cuts the power when one file, a synced one, had got its name already, although nobody had synced that: names
-    /// may reach the disk in any order.
+    /// Cuts the power, but keeps the unsynced directory entry of one synced file: entries may reach the disk in
+    /// any order.
     ///
     /// # Panics
-    /// As [`cut`](Power::cut), and if the directory it is in has no durable name.
-    pub fn cut_but(&self, named: &Path) {
-        self.replace(None, Some(named));
+    /// As [`cut_power`](FaultyDisk::cut_power), and if the parent directory is not durable.
+    pub fn cut_power_keeping(&self, entry: &Path) {
+        self.replace(None, Some(entry));
     }
 
-    /// Cuts the power in the middle of writing: of what was not durable any part may be there, sector by
-    /// sector in files, and directory by directory in names. The seed says which.
+    /// Cuts the power, but keeps a seeded random subset of unsynced sectors and directory listings.
     ///
     /// # Panics
-    /// As [`cut`](Power::cut).
-    pub fn tear(&self, seed: u64) {
+    /// As [`cut_power`](FaultyDisk::cut_power).
+    pub fn tear_writes(&self, seed: u64) {
         self.replace(Some(&mut Tear::new(&self.live(), seed)), None);
     }
 
-    fn replace(&self, tear: Option<&mut Tear>, named: Option<&Path>) {
+    fn replace(&self, tear: Option<&mut Tear>, entry: Option<&Path>) {
         let (store, live, next) = (self.base.join("store"), self.live(), self.base.join("next"));
-        let root = fs::read_to_string(store.join("root")).expect("a process worked on this supply");
+        let root = fs::read_to_string(store.join("root")).expect("a process used this disk");
         fs::create_dir(&next).unwrap();
         let mut kept = Store { dir: &store, tear };
-        kept.lay_out(&root, &next);
-        if let Some(named) = named {
-            kept.name(named, &next.join(named.strip_prefix(&live).unwrap()));
+        kept.restore(&root, &next);
+        if let Some(entry) = entry {
+            kept.link(entry, &next.join(entry.strip_prefix(&live).unwrap()));
         }
         fs::remove_dir_all(&live).unwrap();
         fs::rename(&next, &live).unwrap();
@@ -140,17 +139,17 @@ impl Power {
     }
 }
 
-/// The layer, compiled once for each test program.
-fn layer() -> &'static Path {
-    static LAYER: OnceLock<PathBuf> = OnceLock::new();
-    LAYER.get_or_init(|| {
+/// The shim, compiled once per test binary.
+fn shim() -> &'static Path {
+    static SHIM: OnceLock<PathBuf> = OnceLock::new();
+    SHIM.get_or_init(|| {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("power");
         let program = std::env::current_exe().unwrap();
-        let beside = program.parent().unwrap();
-        // Under a name of its own first: another test program may be loading the one that is there.
-        let made = NamedTempFile::new_in(beside).unwrap().into_temp_path();
+        let dir = program.parent().unwrap();
+        // Build under a temporary name: another test binary may be loading the existing library.
+        let temporary = NamedTempFile::new_in(dir).unwrap().into_temp_path();
         let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
-        let ran = Command::new(compiler)
+        let output = Command::new(compiler)
             .args([
                 "-std=gnu11",
                 "-O2",
@@ -162,18 +161,18 @@ fn layer() -> &'static Path {
                 "-Werror",
                 "-o",
             ])
-            .arg(&made)
+            .arg(&temporary)
             .args(["calls.c", "store.c", "rules.c"].map(|name| source.join(name)))
             .args(["-ldl", "-lpthread"])
             .output()
             .expect("there is a C compiler");
         assert!(
-            ran.status.success(),
-            "the power layer does not compile:\n{}",
-            String::from_utf8_lossy(&ran.stderr)
+            output.status.success(),
+            "the libc shim does not compile:\n{}",
+            String::from_utf8_lossy(&output.stderr)
         );
-        let layer = beside.join("libpower.so");
-        made.persist(&layer).unwrap();
-        layer
+        let shim = dir.join("libpower.so");
+        temporary.persist(&shim).unwrap();
+        shim
     })
 }

@@ -12,24 +12,24 @@ use socket2::SockRef;
 use super::network::{owns, ports};
 use crate::environment::unused_address;
 
-/// Bytes of the head of an HTTP/2 frame: its length, its type, flags and its stream (RFC 9113, section 4.1).
-const HEAD: usize = 9;
+/// The size of an HTTP/2 frame header: length, type, flags and stream (RFC 9113, section 4.1).
+const HEADER_BYTES: usize = 9;
 
-/// Drops every third answer that a node sends to a client in this process, and cuts the connection that it came
-/// over, as the rest of it would make no sense. Between nodes nothing is lost: their links have other tests.
+/// Drops every third response to a client in this process, and resets the now unusable connection. Traffic
+/// between nodes is unaffected.
 ///
-/// It goes on until the test program ends, whether the node behind it runs or not.
+/// It runs until the test binary exits, even while its node is down.
 pub struct Proxy {
     address: String,
     dropped: Arc<AtomicUsize>,
 }
 
 impl Proxy {
-    /// One in front of whoever listens, or will listen, at that address.
+    /// Starts a proxy for this address, which need not be bound yet.
     ///
     /// # Panics
-    /// If there is no address for it.
-    pub fn before(node: &str) -> Proxy {
+    /// If no port is free.
+    pub fn start(node: &str) -> Proxy {
         let address = unused_address();
         let listener = TcpListener::bind(&address).unwrap();
         let dropped = Arc::new(AtomicUsize::new(0));
@@ -38,70 +38,70 @@ impl Proxy {
         Proxy { address, dropped }
     }
 
-    /// Where it listens.
+    /// The proxy's listen address.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// How many answers it has dropped: one for each two that it has passed on.
+    /// The number of dropped responses.
     pub fn dropped(&self) -> usize {
         self.dropped.load(Ordering::Relaxed)
     }
 }
 
 fn accept(listener: &TcpListener, node: &str, dropped: &Arc<AtomicUsize>) {
-    let answers = Arc::new(AtomicUsize::new(0));
+    let responses = Arc::new(AtomicUsize::new(0));
     for caller in listener.incoming().map_while(Result::ok) {
-        // Nobody there, as it is without a proxy.
+        // If the node is down, close the connection.
         let Ok(server) = TcpStream::connect(node) else { continue };
         let lossy = ports(&caller).is_some_and(|ports| owns(process::id(), ports));
         let (Ok(caller2), Ok(server2)) = (caller.try_clone(), server.try_clone()) else { continue };
-        let (answers, dropped) = (answers.clone(), dropped.clone());
-        thread::spawn(move || pass(caller, server, |piece| piece.len()));
+        let (responses, dropped) = (responses.clone(), dropped.clone());
+        thread::spawn(move || forward(caller, server, |chunk| chunk.len()));
         thread::spawn(move || {
             let mut frames = Frames::default();
             let lose = || {
-                let lost = answers.fetch_add(1, Ordering::Relaxed) % 3 == 2;
+                let lost = responses.fetch_add(1, Ordering::Relaxed) % 3 == 2;
                 dropped.fetch_add(usize::from(lost), Ordering::Relaxed);
                 lost
             };
-            pass(server2, caller2, |piece| match lossy {
-                true => frames.before_lost(piece, lose),
-                false => piece.len(),
+            forward(server2, caller2, |chunk| match lossy {
+                true => frames.bytes_before_drop(chunk, lose),
+                false => chunk.len(),
             });
         });
     }
 }
 
-/// Finds the answers in what a node sends over a link: frames with data, but for the first, with which it greets.
+/// Finds the responses in a node's output: all DATA frames except the first, which is the handshake.
 #[derive(Default)]
 struct Frames {
-    head: Vec<u8>,
-    /// Bytes that are left of the frame.
+    header: Vec<u8>,
+    /// Remaining bytes of the current frame.
     left: usize,
-    greeted: bool,
+    handshake_seen: bool,
 }
 
 impl Frames {
-    /// How much of a piece comes before the first answer that is to be lost.
-    fn before_lost(&mut self, piece: &[u8], lose: impl Fn() -> bool) -> usize {
+    /// The number of bytes before the first response to drop.
+    fn bytes_before_drop(&mut self, chunk: &[u8], lose: impl Fn() -> bool) -> usize {
         let mut at = 0;
-        while at < piece.len() {
+        while at < chunk.len() {
             if self.left > 0 {
-                let passed = self.left.min(piece.len() - at);
+                let passed = self.left.min(chunk.len() - at);
                 self.left -= passed;
                 at += passed;
                 continue;
             }
-            self.head.push(piece[at]);
+            self.header.push(chunk[at]);
             at += 1;
-            if self.head.len() == HEAD {
-                self.left =
-                    u32::from_be_bytes([0, self.head[0], self.head[1], self.head[2]]) as usize;
-                let data = self.head[3] == 0 && self.left > 0;
-                self.head.clear();
-                if data && std::mem::replace(&mut self.greeted, true) && lose() {
-                    return at.saturating_sub(HEAD);
+            if self.header.len() == HEADER_BYTES {
+                self.left = u32::from_be_bytes([0, self.header[0], self.header[1], self.header[2]])
+                    as usize;
+                let data = self.header[3] == 0 && self.left > 0;
+                self.header.clear();
+                if data && std::mem::replace(&mut self.handshake_seen, true) && lose() {
+                    return at.saturating_sub(HEADER_BYTES);
                 }
             }
         }
@@ -109,21 +109,21 @@ impl Frames {
     }
 }
 
-/// Passes on what comes, piece by piece, until less than a whole piece may go.
-fn pass(mut from: TcpStream, mut to: TcpStream, mut may: impl FnMut(&[u8]) -> usize) {
+/// Forwards chunks until `allowed` truncates one.
+fn forward(mut from: TcpStream, mut to: TcpStream, mut allowed: impl FnMut(&[u8]) -> usize) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(read) = from.read(&mut buffer)
         && read > 0
     {
-        let goes = may(&buffer[..read]);
-        if to.write_all(&buffer[..goes]).is_err() || goes < read {
+        let length = allowed(&buffer[..read]);
+        if to.write_all(&buffer[..length]).is_err() || length < read {
             break;
         }
     }
     for end in [&from, &to] {
-        // Reset rather than closed, so that nothing of it is left in the kernel's table, where `owns` has to search.
+        // A reset leaves no entry in the kernel's socket table, which `owns` has to search.
         drop(SockRef::from(end).set_linger(Some(Duration::ZERO)));
-        // That ends the reading of the other direction, and the connection with it.
+        // Stops the reader of the other direction, which closes the connection.
         drop(end.shutdown(Shutdown::Read));
     }
 }

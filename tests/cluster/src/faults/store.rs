@@ -11,25 +11,25 @@ use std::time::UNIX_EPOCH;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// What a disk writes as a whole or not at all, in bytes.
+/// The unit of atomic disk writes, in bytes.
 const SECTOR: usize = 512;
 
-/// What is durable, in files named after inodes.
+/// The durable data, in files named after inodes.
 pub(crate) struct Store<'a> {
     pub dir: &'a Path,
     pub tear: Option<&'a mut Tear>,
 }
 
-/// What of the rest is there all the same.
+/// Selects the unsynced writes that survive.
 pub(crate) struct Tear {
-    /// Where the live directory has each file and directory.
+    /// The live path of each inode.
     live: HashMap<String, PathBuf>,
     random: SmallRng,
-    /// How likely a sector made it to the disk.
-    likely: f64,
+    /// The probability that a sector reached the disk.
+    probability: f64,
 }
 
-/// A name in a directory.
+/// A directory entry.
 struct Entry {
     is_dir: bool,
     id: String,
@@ -37,13 +37,13 @@ struct Entry {
 }
 
 impl Store<'_> {
-    /// Makes a directory's content.
-    pub fn lay_out(&mut self, id: &str, target: &Path) {
-        for entry in self.names(id) {
+    /// Recreates a directory's contents in `target`.
+    pub fn restore(&mut self, id: &str, target: &Path) {
+        for entry in self.entries(id) {
             let path = target.join(entry.name);
             if entry.is_dir {
                 fs::create_dir(&path).unwrap();
-                self.lay_out(&entry.id, &path);
+                self.restore(&entry.id, &path);
                 continue;
             }
             let kept = self.dir.join(format!("f-{}", entry.id));
@@ -58,20 +58,20 @@ impl Store<'_> {
         }
     }
 
-    /// Gives what is durable of a live file a name.
-    pub fn name(&self, live: &Path, target: &Path) {
+    /// Links the durable contents of a live file at `target`.
+    pub fn link(&self, live: &Path, target: &Path) {
         let id = id_of(&fs::metadata(live).unwrap());
         fs::hard_link(self.dir.join(format!("f-{id}")), target).unwrap();
     }
 
-    fn names(&mut self, id: &str) -> Vec<Entry> {
+    fn entries(&mut self, id: &str) -> Vec<Entry> {
         if let Some(tear) = &mut self.tear
             && tear.random.random()
             && let Some(dir) = tear.live.get(id)
         {
             return list(dir);
         }
-        // A directory's name may be durable, but none in it.
+        // A directory may be durable while none of its entries is.
         let names = fs::read(self.dir.join(format!("d-{id}"))).unwrap_or_default();
         let lines = names.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
         lines.map(Entry::parse).collect()
@@ -88,11 +88,10 @@ impl Entry {
 }
 
 impl Tear {
-    /// A part of what is in the live directory, by a seed.
     pub fn new(live: &Path, seed: u64) -> Tear {
         let mut random = SmallRng::seed_from_u64(seed);
-        let likely = [0.1, 0.5, 0.9][random.random_range(0..3)];
-        let mut tear = Tear { live: HashMap::new(), random, likely };
+        let probability = [0.1, 0.5, 0.9][random.random_range(0..3)];
+        let mut tear = Tear { live: HashMap::new(), random, probability };
         tear.find(live);
         tear
     }
@@ -129,7 +128,7 @@ impl Tear {
             let at = nth * SECTOR;
             let sector = &sector[..sector.len().min(size.saturating_sub(at))];
             let same = durable.get(at..at + sector.len()) == Some(sector);
-            if !same && self.random.random_bool(self.likely) {
+            if !same && self.random.random_bool(self.probability) {
                 file.write_all_at(sector, at as u64).unwrap();
             }
         }
@@ -139,17 +138,17 @@ impl Tear {
 fn list(dir: &Path) -> Vec<Entry> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| {
         let entry = entry.unwrap();
-        let facts = entry.metadata().unwrap();
-        Entry { is_dir: facts.is_dir(), id: id_of(&facts), name: entry.file_name() }
+        let metadata = entry.metadata().unwrap();
+        Entry { is_dir: metadata.is_dir(), id: id_of(&metadata), name: entry.file_name() }
     });
     let mut entries: Vec<_> = entries.collect();
-    // The seed is to mean the same each time.
+    // Keeps seeds reproducible.
     entries.sort_by(|one, other| OsStr::as_bytes(&one.name).cmp(OsStr::as_bytes(&other.name)));
     entries
 }
 
-/// As the layer names an inode.
-fn id_of(facts: &Metadata) -> String {
-    let born = facts.created().unwrap().duration_since(UNIX_EPOCH).unwrap();
-    format!("{:x}.{:x}", facts.ino(), born.as_nanos())
+/// The shim's id for an inode.
+fn id_of(metadata: &Metadata) -> String {
+    let created = metadata.created().unwrap().duration_since(UNIX_EPOCH).unwrap();
+    format!("{:x}.{:x}", metadata.ino(), created.as_nanos())
 }

@@ -13,7 +13,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::Duration;
 
-/// What the holder runs: it mounts, says so, and waits for the end of its stdin.
+/// The holder's script: it mounts, prints `mounted`, and waits for stdin to close.
 const EXT4: &str = r#"
     PATH="$PATH:/usr/sbin:/sbin"
     truncate -s "$1M" "$2.image" && mkfs.ext4 -q -F -m 0 "$2.image" || exit
@@ -22,23 +22,23 @@ const TMPFS: &str = r#"
     PATH="$PATH:/usr/sbin:/sbin"
     mount -t tmpfs -o "size=$1m,mode=755" small "$2" && echo mounted && exec cat >/dev/null"#;
 
-/// A mounted file system. It goes when this is dropped, or the test program ends.
+/// A file system that is unmounted on drop or when the test binary exits.
 pub struct Volume {
     holder: Child,
     root: PathBuf,
 }
 
 impl Volume {
-    /// A file system of that many MiB, an ext4 if possible, on a directory that is made for it.
+    /// Creates `dir` and mounts a file system on it, ext4 if possible.
     ///
     /// # Errors
-    /// Why there can be none here.
+    /// If mounting is not possible on this machine.
     pub fn mount(dir: &Path, mib: u64) -> Result<Volume, String> {
         fs::create_dir(dir).map_err(|error| error.to_string())?;
-        let ways = [("--mount", EXT4), ("--mount", TMPFS), ("--map-root-user", TMPFS)];
+        let methods = [("--mount", EXT4), ("--mount", TMPFS), ("--map-root-user", TMPFS)];
         let mut reasons = Vec::new();
-        for (namespace, script) in ways {
-            match hold(namespace, script, dir, mib) {
+        for (namespace, script) in methods {
+            match spawn_holder(namespace, script, dir, mib) {
                 Ok(volume) => return Ok(volume),
                 Err(reason) => reasons.push(reason),
             }
@@ -46,13 +46,12 @@ impl Volume {
         Err(reasons.join("; "))
     }
 
-    /// Where it is.
+    /// The root directory.
     pub fn path(&self) -> &Path {
         &self.root
     }
 
-    /// Writes one large file until nothing fits any more; returns its size in bytes. Called again, it takes what
-    /// became free since.
+    /// Appends to a filler file until the volume is full, and returns the file's size in bytes.
     ///
     /// # Panics
     /// If writing fails for another reason.
@@ -60,9 +59,8 @@ impl Volume {
         const MIB: usize = 1 << 20;
         const BLOCK: usize = 1 << 12;
         let mut file = File::options().create(true).append(true).open(self.filler()).unwrap();
-        // Large portions first, for speed; then what is left, to the last block. Somebody may give room
-        // back meanwhile: then all over again.
-        let mut at_most = |portion: usize, times: usize| {
+        // Large writes first for speed, then smaller ones. Start over if space is freed meanwhile.
+        let mut fills_up = |portion: usize, times: usize| {
             let zeroes = vec![0; portion];
             (0..times).any(|_| match file.write_all(&zeroes).and_then(|()| file.sync_data()) {
                 Ok(()) => false,
@@ -70,15 +68,15 @@ impl Volume {
                 Err(error) => panic!("filling {}: {error}", self.root.display()),
             })
         };
-        while !(at_most(MIB, usize::MAX) && at_most(BLOCK, MIB / BLOCK) && at_most(1, BLOCK)) {}
+        while !(fills_up(MIB, usize::MAX) && fills_up(BLOCK, MIB / BLOCK) && fills_up(1, BLOCK)) {}
         fs::metadata(self.filler()).unwrap().len()
     }
 
-    /// Gives all of it back.
+    /// Deletes the filler file.
     ///
     /// # Panics
     /// If it was not filled.
-    pub fn drain(&self) {
+    pub fn free(&self) {
         fs::remove_file(self.filler()).unwrap();
     }
 
@@ -89,14 +87,13 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // The namespace goes with its last process, and the mount with the namespace, even if a node that
-        // is still running has files open on it.
+        // Killing its last process removes the namespace and the mount, even if a node still has files open.
         drop(self.holder.kill());
         drop(self.holder.wait());
     }
 }
 
-fn hold(namespace: &str, script: &str, dir: &Path, mib: u64) -> Result<Volume, String> {
+fn spawn_holder(namespace: &str, script: &str, dir: &Path, mib: u64) -> Result<Volume, String> {
     let mut holder = Command::new("unshare")
         .args(["--mount", namespace, "sh", "-c", script, "sh"])
         .arg(mib.to_string())
@@ -108,18 +105,18 @@ fn hold(namespace: &str, script: &str, dir: &Path, mib: u64) -> Result<Volume, S
         .map_err(|error| format!("unshare: {error}"))?;
     let root = PathBuf::from(format!("/proc/{}/root{}", holder.id(), dir.display()));
     let stdout = BufReader::new(holder.stdout.take().unwrap());
-    let (tell, told) = sync_channel(1);
-    // It ends with the pipe, that is, with the holder.
-    thread::spawn(move || drop(tell.send(stdout.lines().next())));
-    // From here on the holder is ended in any case.
+    let (sender, receiver) = sync_channel(1);
+    // The thread ends when the holder exits.
+    thread::spawn(move || drop(sender.send(stdout.lines().next())));
+    // From here on, `Drop` kills the holder.
     let mut volume = Volume { holder, root };
-    match told.recv_timeout(Duration::from_secs(30)) {
+    match receiver.recv_timeout(Duration::from_secs(30)) {
         Ok(Some(Ok(line))) if line == "mounted" => Ok(volume),
         _ => {
             drop(volume.holder.kill());
             let stderr = volume.holder.stderr.take().unwrap();
-            let said: Vec<_> = BufReader::new(stderr).lines().map_while(Result::ok).collect();
-            Err(format!("{namespace}: {}", said.join(", ")))
+            let message: Vec<_> = BufReader::new(stderr).lines().map_while(Result::ok).collect();
+            Err(format!("{namespace}: {}", message.join(", ")))
         }
     }
 }
@@ -141,14 +138,14 @@ mod tests {
         let more = volume.path().join("more");
         let error = fs::write(&more, "x").unwrap_err();
         assert_eq!(error.kind(), ErrorKind::StorageFull);
-        volume.drain();
+        volume.free();
         fs::write(&more, "x").unwrap();
 
-        assert!(!dir.join("more").exists(), "nobody else sees the mount");
-        let held = File::open(&more).unwrap();
+        assert!(!dir.join("more").exists(), "the mount is private");
+        let open_file = File::open(&more).unwrap();
         let root = volume.path().to_owned();
         drop(volume);
-        assert!(!root.exists(), "it is gone, although a file is open: {held:?}");
+        assert!(!root.exists(), "it is gone, although a file is open: {open_file:?}");
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
         assert!(!mounts.contains(dir.to_str().unwrap()), "{mounts}");
     }

@@ -1,7 +1,7 @@
 //! A workload of transactions, watches, scans, batches, leases and locks that checks each answer.
 //!
-//! Each activity has a thread and a client with default timeouts. A failed call is recorded and the activity goes on; a
-//! wrong answer is a panic of its thread, which [`Application::report`] passes on.
+//! Each activity has a thread and a client with default timeouts. A failed call is recorded and the activity
+//! continues. A wrong answer panics its thread, which [`Application::report`] propagates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use kvcore::api::{
 use kvcore::types::Token;
 use parking_lot::Mutex;
 
-use crate::client::{connect_with, patient};
+use crate::client::{connect_with, retrying_client};
 use crate::wait::eventually;
 
 const ACCOUNTS: u64 = 16;
@@ -27,7 +27,7 @@ const SCANNED: u64 = 1500;
 const PAUSE: Duration = Duration::from_millis(25);
 const TTL: Duration = Duration::from_secs(60);
 
-/// What the activities have done so far.
+/// The activities' results so far.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Completed rounds of each activity.
@@ -50,12 +50,12 @@ impl Application {
     /// # Panics
     /// If the cluster does not answer.
     pub fn start(endpoints: &str) -> Application {
-        let client = patient(endpoints);
-        let together = together(client.scaling(defaults()).wait().unwrap().roots);
+        let client = retrying_client(endpoints);
+        let batch_keys = batch_keys(client.scaling(defaults()).wait().unwrap().roots);
         for changes in [
             puts((0..ACCOUNTS).map(|n| key("account", n)), BALANCE.to_string()),
             puts((0..SCANNED).map(|n| key("scanned", n)), "x".repeat(1000)),
-            puts(together.iter().cloned(), String::new()),
+            puts(batch_keys.iter().cloned(), String::new()),
         ] {
             assert!(client.batch(changes, defaults()).wait().unwrap().iter().all(Result::is_ok));
         }
@@ -72,13 +72,13 @@ impl Application {
         application.spawn(endpoints, "expiry", expire);
         application.spawn(endpoints, "watches", watch());
         application.spawn(endpoints, "locks", lock());
-        let written = together.clone();
+        let written = batch_keys.clone();
         application.spawn(endpoints, "batches", move |client, round| {
             let changes = puts(written.iter().cloned(), round.to_string());
             client.batch(changes, defaults()).wait()?.into_iter().try_for_each(|it| it.map(drop))
         });
         application.spawn(endpoints, "batch reads", move |client, _| {
-            let found = client.get_many(together.clone(), defaults()).wait()?.into_iter();
+            let found = client.get_many(batch_keys.clone(), defaults()).wait()?.into_iter();
             let values =
                 found.map(|entry| Ok(entry?.unwrap().value)).collect::<Result<BTreeSet<_>>>()?;
             assert_eq!(values.len(), 1, "a batch is visible in part: {values:?}");
@@ -117,7 +117,7 @@ impl Application {
         self.paused.store(paused, Ordering::Relaxed);
     }
 
-    /// What has happened so far.
+    /// The results so far.
     ///
     /// # Panics
     /// If an activity has seen a wrong answer.
@@ -171,7 +171,7 @@ fn number(value: Option<Bytes>) -> i64 {
 }
 
 /// Keys of one root partition, which a batch changes atomically.
-fn together(roots: u16) -> Vec<Bytes> {
+fn batch_keys(roots: u16) -> Vec<Bytes> {
     let keys = (0..).map(|n| key("together", n));
     keys.filter(|key| Token::of(key).partition(roots).0 == 0).take(8).collect()
 }

@@ -16,23 +16,23 @@ use rand::{Rng, SeedableRng};
 use crate::reader::Reader;
 use crate::wait::eventually;
 
-/// How a writer pauses after a failed write, so as not to spin while nobody can answer.
+/// The backoff after a failed write.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Reads under way at once when a ledger is checked.
-const CHECKS: usize = 64;
+/// Concurrent reads during verification.
+const READ_BATCH: usize = 64;
 
-/// What a load writes.
+/// The parameters of a write load.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Threads that write, each one write at a time.
     pub writers: usize,
-    /// What every key begins with. No two loads on one cluster may share it.
+    /// The key prefix, unique among the loads on a cluster.
     pub prefix: String,
     /// Bytes of each value.
     pub value_bytes: usize,
-    /// How many writes in all; for ever if nothing is said.
+    /// The total number of writes, or `None` for no limit.
     pub count: Option<u64>,
-    /// Where each acknowledged key is noted at once, one a line.
+    /// A file to which each acknowledged key is appended immediately, one per line.
     pub record: Option<PathBuf>,
 }
 
@@ -50,22 +50,22 @@ pub struct Failed {
     pub key: String,
     /// The kind of the error.
     pub kind: Kind,
-    /// The error in words.
+    /// The error message.
     pub message: String,
 }
 
-/// What became of every write.
+/// The outcome of every write.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct WriteLog {
     /// Bytes of each value.
     pub value_bytes: usize,
-    /// The keys whose write was acknowledged: their values must be there.
+    /// Acknowledged keys, which must be present.
     pub acknowledged: Vec<String>,
-    /// The writes that failed: their values may be there only if the kind allows it.
+    /// Failed writes, which may be present only if the error kind allows it.
     pub failed: Vec<Failed>,
 }
 
-/// Writers at work, each key written once. Ended by [`stop`](Load::stop), or when dropped.
+/// Writer threads that write each key once, until [`stop`](Load::stop) or drop.
 pub struct Load {
     shared: Arc<Shared>,
     writers: Vec<JoinHandle<()>>,
@@ -81,7 +81,7 @@ struct Shared {
 struct Progress {
     next: u64,
     stop: bool,
-    ledger: Ledger,
+    write_log: WriteLog,
     record: Option<File>,
 }
 
@@ -91,12 +91,12 @@ impl Load {
     /// # Panics
     /// If the record cannot be created.
     pub fn start(client: Client, plan: Plan) -> Load {
-        let ledger = Ledger { value_bytes: plan.value_bytes, ..Ledger::default() };
+        let write_log = WriteLog { value_bytes: plan.value_bytes, ..WriteLog::default() };
         let mut record = plan.record.as_ref().map(|path| File::create(path).unwrap());
         if let Some(record) = &mut record {
             writeln!(record, "{}", plan.value_bytes).unwrap();
         }
-        let progress = Mutex::new(Progress { next: 0, stop: false, ledger, record });
+        let progress = Mutex::new(Progress { next: 0, stop: false, write_log, record });
         let shared = Arc::new(Shared { plan, client, progress, stopping: Condvar::new() });
         let writers = (0..shared.plan.writers).map(|_| {
             let shared = shared.clone();
@@ -107,45 +107,45 @@ impl Load {
 
     /// How many writes are acknowledged so far.
     pub fn acknowledged(&self) -> usize {
-        self.shared.progress.lock().ledger.acknowledged.len()
+        self.shared.progress.lock().write_log.acknowledged.len()
     }
 
-    /// Waits until that many more writes are acknowledged than now.
+    /// Waits for `more` additional acknowledged writes.
     ///
     /// # Panics
-    /// If they are not in time.
+    /// On timeout.
     #[track_caller]
-    pub fn wait_for_more(&self, more: usize, patience: Duration) {
+    pub fn wait_for_more(&self, more: usize, timeout: Duration) {
         let enough = self.acknowledged() + more;
-        eventually(patience, &format!("{enough} acknowledged writes"), || {
+        eventually(timeout, &format!("{enough} acknowledged writes"), || {
             let progress = self.shared.progress.lock();
-            let ledger = &progress.ledger;
-            if ledger.acknowledged.len() >= enough {
+            let write_log = &progress.write_log;
+            if write_log.acknowledged.len() >= enough {
                 return Ok(());
             }
-            let (acknowledged, last) = (ledger.acknowledged.len(), ledger.failed.last());
+            let (acknowledged, last) = (write_log.acknowledged.len(), write_log.failed.last());
             Err(format!("{acknowledged}, and the last failed one: {last:?}"))
         });
     }
 
-    /// Lets every writer end the write it is at; what became of all of them.
+    /// Stops the writers after their current writes, and returns all outcomes.
     ///
     /// # Panics
     /// If a writer panicked.
-    pub fn stop(mut self) -> Ledger {
+    pub fn stop(mut self) -> WriteLog {
         self.shared.stop();
         self.join()
     }
 
-    /// Waits until all of a counted load is written.
+    /// Waits until a load with a `count` has finished.
     ///
     /// # Panics
     /// If a writer panicked.
-    pub fn join(&mut self) -> Ledger {
+    pub fn join(&mut self) -> WriteLog {
         for writer in self.writers.drain(..) {
             writer.join().expect("a writer panicked");
         }
-        self.shared.progress.lock().ledger.clone()
+        self.shared.progress.lock().write_log.clone()
     }
 }
 
@@ -169,7 +169,7 @@ impl Shared {
             let value = value_of(&key, self.plan.value_bytes);
             let put = self.client.put(key.clone().into(), value, CallOptions::default());
             let outcome = put.wait();
-            self.note(key, outcome.map(|_| ()));
+            self.record(key, outcome.map(|_| ()));
         }
     }
 
@@ -183,52 +183,51 @@ impl Shared {
         Some(format!("{}/{nth:08}", self.plan.prefix))
     }
 
-    fn note(&self, key: String, outcome: Result<(), Error>) {
+    fn record(&self, key: String, outcome: Result<(), Error>) {
         let mut progress = self.progress.lock();
         let Err(error) = outcome else {
             if let Some(record) = &mut progress.record {
                 writeln!(record, "{key}").unwrap();
             }
-            progress.ledger.acknowledged.push(key);
+            progress.write_log.acknowledged.push(key);
             return;
         };
         let failed = Failed { key, kind: error.kind(), message: error.to_string() };
-        progress.ledger.failed.push(failed);
+        progress.write_log.failed.push(failed);
         let until = Instant::now() + PAUSE;
         while !progress.stop && !self.stopping.wait_until(&mut progress, until).timed_out() {}
     }
 }
 
-impl Ledger {
-    /// Reads what a load recorded.
+impl WriteLog {
+    /// Reads the file that a load recorded.
     ///
     /// # Errors
-    /// If the file cannot be read, or is none.
-    pub fn read(path: &Path) -> Result<Ledger, String> {
+    /// If the file is unreadable or malformed.
+    pub fn read(path: &Path) -> Result<WriteLog, String> {
         let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
         let mut lines = text.lines();
         let value_bytes = lines.next().and_then(|line| line.parse().ok());
-        Ok(Ledger {
+        Ok(WriteLog {
             value_bytes: value_bytes.ok_or("the record does not begin with the value bytes")?,
             acknowledged: lines.map(str::to_owned).collect(),
             failed: Vec::new(),
         })
     }
 
-    /// Checks that every acknowledged write is there, and none that failed with a promise that it was
-    /// not applied.
+    /// Checks that every acknowledged write is present, and every definitely failed write absent.
     ///
     /// # Errors
-    /// What is wrong, with the first few keys; also why a key cannot be read.
+    /// The first few mismatched keys, or a read error.
     pub fn check(&self, reader: &impl Reader) -> Result<(), String> {
-        let promised_absent = self
+        let not_applied = self
             .failed
             .iter()
             .filter(|failed| !failed.kind.maybe_applied())
             .map(|failed| &failed.key);
         let wrong = [
             self.differing(reader, "lost or changed", self.acknowledged.iter(), true)?,
-            self.differing(reader, "refused and yet there", promised_absent, false)?,
+            self.differing(reader, "refused but present", not_applied, false)?,
         ];
         let wrong = wrong.concat();
         if wrong.is_empty() { Ok(()) } else { Err(wrong) }
@@ -239,16 +238,16 @@ impl Ledger {
         reader: &impl Reader,
         what: &str,
         keys: impl Iterator<Item = &'a String>,
-        there: bool,
+        present: bool,
     ) -> Result<String, String> {
         let keys: Vec<_> = keys.collect();
         let mut differing = Vec::new();
-        for some in keys.chunks(CHECKS) {
+        for subset in keys.chunks(READ_BATCH) {
             let found =
-                reader.read(some.iter().map(|key| key.as_bytes().to_vec().into()).collect());
-            for (key, found) in some.iter().zip(found) {
+                reader.read(subset.iter().map(|key| key.as_bytes().to_vec().into()).collect());
+            for (key, found) in subset.iter().zip(found) {
                 let found = found.map_err(|error| format!("{key}: {error:?}"))?;
-                let expected = there.then(|| value_of(key, self.value_bytes));
+                let expected = present.then(|| value_of(key, self.value_bytes));
                 if found.map(|entry| entry.value) != expected {
                     differing.push(key.as_str());
                 }
@@ -264,13 +263,12 @@ impl Ledger {
     }
 }
 
-/// The value that belongs to a key: the key itself, as far as there is room, then noise that nothing can
-/// compress.
+/// The value for a key: the key itself, truncated or padded with incompressible bytes.
 pub fn value_of(key: &str, bytes: usize) -> Bytes {
     let seed =
         key.bytes().fold(0_u64, |seed, byte| seed.wrapping_mul(31).wrapping_add(byte.into()));
     let mut value = vec![0; bytes];
     SmallRng::seed_from_u64(seed).fill_bytes(&mut value);
-    value.iter_mut().zip(key.bytes()).for_each(|(place, byte)| *place = byte);
+    value.iter_mut().zip(key.bytes()).for_each(|(slot, byte)| *slot = byte);
     value.into()
 }

@@ -20,39 +20,39 @@ use crate::client::connect_with;
 use crate::reader::Reader;
 use crate::wait::eventually;
 
-/// How a writer pauses after a failed call, so as not to spin while nobody can answer.
+/// The backoff after a failed call.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Reads under way at once when all keys are checked.
-const CHECKS: usize = 64;
-/// Complaints kept in words; the others are counted.
-const COMPLAINTS: usize = 10;
+/// Concurrent reads during verification.
+const READ_BATCH: usize = 64;
+/// Further violations are only counted.
+const MAX_VIOLATIONS: usize = 10;
 
-/// What a mixed load does.
+/// The parameters of a mixed load.
 #[derive(Clone, Debug)]
 pub struct MixPlan {
     /// Threads that write and read, each one call at a time.
     pub writers: usize,
-    /// Keys that each of them makes before it only overwrites and deletes.
+    /// Keys that each writer creates before it only overwrites and deletes.
     pub keys: usize,
-    /// What every key begins with. No two loads on one cluster may share it.
+    /// The key prefix, unique among the loads on a cluster.
     pub prefix: String,
-    /// What the choices follow from.
+    /// The random seed.
     pub seed: u64,
-    /// How long a call is tried.
+    /// The timeout of each call.
     pub timeout: Duration,
 }
 
 impl MixPlan {
-    /// Six writers of a thousand keys each, who try for 5 s.
+    /// Six writers with 1000 keys each and a 5 s timeout.
     pub fn seeded(prefix: &str, seed: u64) -> MixPlan {
         let timeout = Duration::from_secs(5);
         MixPlan { writers: 6, keys: 1000, prefix: prefix.into(), seed, timeout }
     }
 }
 
-/// What came of a mixed load so far.
+/// The statistics of a mixed load.
 #[derive(Clone, Debug, Default)]
-pub struct Figures {
+pub struct MixStats {
     /// Writes that were acknowledged.
     pub acknowledged: u64,
     /// Writes that may have been applied or not.
@@ -65,15 +65,15 @@ pub struct Figures {
     pub errors: BTreeMap<String, u64>,
     /// Reads that missed an acknowledged write.
     pub lost: u64,
-    /// Answers that cannot be.
+    /// Impossible results.
     pub wrong: u64,
-    /// The first of those two, in words.
-    pub complaints: Vec<String>,
+    /// Descriptions of the first lost writes and wrong results.
+    pub violations: Vec<String>,
     /// The longest time without an acknowledged write.
     pub longest_pause: Duration,
 }
 
-/// Writers at work. Ended by [`stop`](Mix::stop), or when dropped.
+/// Writer threads that run until [`stop`](Mix::stop) or drop.
 pub struct Mix {
     shared: Arc<Shared>,
     writers: Vec<JoinHandle<()>>,
@@ -81,7 +81,7 @@ pub struct Mix {
 
 struct Shared {
     plan: MixPlan,
-    /// Of each writer, its keys.
+    /// Indexed by writer, then by key.
     histories: Vec<Mutex<Vec<History>>>,
     progress: Mutex<Progress>,
     stopping: Condvar,
@@ -89,7 +89,7 @@ struct Shared {
 
 struct Progress {
     stop: bool,
-    figures: Figures,
+    stats: MixStats,
     last: Instant,
 }
 
@@ -110,7 +110,7 @@ impl Mix {
             plan,
             progress: Mutex::new(Progress {
                 stop: false,
-                figures: Figures::default(),
+                stats: MixStats::default(),
                 last: Instant::now(),
             }),
             stopping: Condvar::new(),
@@ -122,53 +122,53 @@ impl Mix {
         Mix { writers: writers.collect(), shared }
     }
 
-    /// What came of it so far.
-    pub fn figures(&self) -> Figures {
+    /// The statistics so far.
+    pub fn stats(&self) -> MixStats {
         let progress = self.shared.progress.lock();
-        let mut figures = progress.figures.clone();
-        figures.longest_pause = figures.longest_pause.max(progress.last.elapsed());
-        figures
+        let mut stats = progress.stats.clone();
+        stats.longest_pause = stats.longest_pause.max(progress.last.elapsed());
+        stats
     }
 
-    /// Waits until that many more writes are acknowledged than now.
+    /// Waits for `more` additional acknowledged writes.
     ///
     /// # Panics
-    /// If they are not in time.
+    /// On timeout.
     #[track_caller]
-    pub fn wait_for_more(&self, more: u64, patience: Duration) {
-        let enough = self.figures().acknowledged + more;
-        eventually(patience, &format!("{enough} acknowledged writes"), || {
-            let figures = self.figures();
-            if figures.acknowledged >= enough { Ok(()) } else { Err(figures) }
+    pub fn wait_for_more(&self, more: u64, timeout: Duration) {
+        let enough = self.stats().acknowledged + more;
+        eventually(timeout, &format!("{enough} acknowledged writes"), || {
+            let stats = self.stats();
+            if stats.acknowledged >= enough { Ok(()) } else { Err(stats) }
         });
     }
 
-    /// Reads every key, while the writers go on; how many there are.
+    /// Verifies every key without stopping the writers. Returns the number of keys.
     ///
     /// # Errors
-    /// What was lost or wrong by now, or why a key cannot be read.
+    /// The violations so far, or a read error.
     pub fn check(&self, reader: &impl Reader) -> Result<usize, String> {
         let mut checked = 0;
         for writer in 0..self.shared.histories.len() {
             let before = self.shared.histories[writer].lock().clone();
-            for (some, first) in before.chunks(CHECKS).zip((0..).step_by(CHECKS)) {
-                self.shared.check(reader, writer, first, some)?;
-                checked += some.len();
+            for (subset, first) in before.chunks(READ_BATCH).zip((0..).step_by(READ_BATCH)) {
+                self.shared.check(reader, writer, first, subset)?;
+                checked += subset.len();
             }
         }
-        self.shared.progress.lock().figures.verdict().map(|()| checked)
+        self.shared.progress.lock().stats.verdict().map(|()| checked)
     }
 
-    /// Lets every writer end the call it is at; what came of it all.
+    /// Stops the writers after their current calls, and returns the statistics.
     ///
     /// # Panics
     /// If a writer panicked.
-    pub fn stop(&mut self) -> Figures {
+    pub fn stop(&mut self) -> MixStats {
         self.shared.stop();
         for writer in self.writers.drain(..) {
             writer.join().expect("a writer panicked");
         }
-        self.shared.progress.lock().figures.clone()
+        self.shared.progress.lock().stats.clone()
     }
 }
 
@@ -181,38 +181,38 @@ impl Drop for Mix {
     }
 }
 
-impl Figures {
-    /// Whether nothing was lost and nothing wrong.
+impl MixStats {
+    /// Checks that no write was lost and no result was wrong.
     ///
     /// # Errors
-    /// What was.
+    /// The violations.
     pub fn verdict(&self) -> Result<(), String> {
         if self.lost + self.wrong == 0 {
             return Ok(());
         }
-        let complaints = self.complaints.join("\n  ");
-        Err(format!("{} lost, {} wrong:\n  {complaints}", self.lost, self.wrong))
+        let violations = self.violations.join("\n  ");
+        Err(format!("{} lost, {} wrong:\n  {violations}", self.lost, self.wrong))
     }
 
-    fn judge(&mut self, verdict: Verdict) {
-        let complaint = match verdict {
-            Verdict::Right => return,
-            Verdict::Lost(complaint) => {
+    fn record(&mut self, verdict: Verdict) {
+        let violation = match verdict {
+            Verdict::Valid => return,
+            Verdict::Lost(violation) => {
                 self.lost += 1;
-                complaint
+                violation
             }
-            Verdict::Wrong(complaint) => {
+            Verdict::Wrong(violation) => {
                 self.wrong += 1;
-                complaint
+                violation
             }
         };
-        if self.complaints.len() < COMPLAINTS {
-            self.complaints.push(complaint);
+        if self.violations.len() < MAX_VIOLATIONS {
+            self.violations.push(violation);
         }
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for MixStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "writes acknowledged    {}", self.acknowledged)?;
         writeln!(f, "writes unknown         {}", self.unknown)?;
@@ -244,7 +244,7 @@ impl Shared {
         self.histories[writer].lock()[nth].clone()
     }
 
-    /// Reads some keys at once, which were that far before.
+    /// Reads keys concurrently and verifies them. `before` holds their histories from before the reads.
     fn check(
         &self,
         reader: &impl Reader,
@@ -256,27 +256,30 @@ impl Shared {
         let found = reader.read(keys.iter().map(|key| key.clone().into()).collect());
         for (((nth, before), key), found) in (first..).zip(before).zip(&keys).zip(found) {
             let found = found.map_err(|error| format!("{key}: {error:?}"))?;
-            let verdict = before.judge(&self.history(writer, nth), key, found.as_ref());
-            let mut progress = self.progress.lock();
-            progress.figures.reads += 1;
-            progress.figures.judge(verdict);
+            self.record_read(before.check_read(&self.history(writer, nth), key, found.as_ref()));
         }
         Ok(())
     }
 
-    fn failed(&self, error: &Error, count: impl FnOnce(&mut Figures)) {
+    fn record_read(&self, verdict: Verdict) {
         let mut progress = self.progress.lock();
-        *progress.figures.errors.entry(error.kind().to_string()).or_default() += 1;
+        progress.stats.reads += 1;
+        progress.stats.record(verdict);
+    }
+
+    fn failed(&self, error: &Error, count: impl FnOnce(&mut MixStats)) {
+        let mut progress = self.progress.lock();
+        *progress.stats.errors.entry(error.kind().to_string()).or_default() += 1;
         if !is_expected(error) {
-            progress.figures.judge(Verdict::Wrong(format!("a caller was told: {error}")));
+            progress.stats.record(Verdict::Wrong(format!("unexpected error: {error}")));
         }
-        count(&mut progress.figures);
+        count(&mut progress.stats);
         let until = Instant::now() + PAUSE;
         while !progress.stop && !self.stopping.wait_until(&mut progress, until).timed_out() {}
     }
 }
 
-/// Whether that may happen to a caller, whatever happens to the nodes.
+/// Whether a client may see this error during node faults.
 pub fn is_expected(error: &Error) -> bool {
     matches!(error.kind(), Kind::Timeout | Kind::Unavailable | Kind::Overloaded | Kind::StorageFull)
 }
@@ -284,23 +287,23 @@ pub fn is_expected(error: &Error) -> bool {
 /// One thread of a load.
 struct Writer<'a> {
     shared: &'a Shared,
-    own: usize,
+    index: usize,
     client: Client,
     random: SmallRng,
 }
 
 impl Writer<'_> {
-    fn new(shared: &Shared, own: usize, client: Client) -> Writer<'_> {
-        let random = SmallRng::seed_from_u64(shared.plan.seed.wrapping_add(own as u64));
-        Writer { shared, own, client, random }
+    fn new(shared: &Shared, index: usize, client: Client) -> Writer<'_> {
+        let random = SmallRng::seed_from_u64(shared.plan.seed.wrapping_add(index as u64));
+        Writer { shared, index, client, random }
     }
 
     fn run(mut self) {
         while !self.shared.stopped() {
-            let keys = self.shared.histories[self.own].lock().len();
+            let keys = self.shared.histories[self.index].lock().len();
             let grow = keys < self.shared.plan.keys && self.random.random_bool(0.3);
             if keys == 0 || grow {
-                self.shared.histories[self.own].lock().push(History::default());
+                self.shared.histories[self.index].lock().push(History::default());
                 self.write(keys);
             } else if self.random.random_bool(0.3) {
                 self.read();
@@ -323,22 +326,20 @@ impl Writer<'_> {
         let before = self.shared.history(writer, nth);
         match self.client.get(key.clone().into(), CallOptions::default()).wait() {
             Ok(found) => {
-                let verdict = before.judge(&self.shared.history(writer, nth), &key, found.as_ref());
-                let mut progress = self.shared.progress.lock();
-                progress.figures.reads += 1;
-                progress.figures.judge(verdict);
+                let after = self.shared.history(writer, nth);
+                self.shared.record_read(before.check_read(&after, &key, found.as_ref()));
             }
             Err(error) => self.shared.failed(&error, |_| {}),
         }
     }
 
     fn write(&self, nth: usize) {
-        let key = self.shared.key(self.own, nth);
+        let key = self.shared.key(self.index, nth);
         let (before, number) = {
-            let history = &mut self.shared.histories[self.own].lock()[nth];
+            let history = &mut self.shared.histories[self.index].lock()[nth];
             let before = history.clone();
-            history.begun += 1;
-            (before, history.begun)
+            history.started += 1;
+            (before, history.started)
         };
         let options = CallOptions::default();
         let outcome = match written(&key, number) {
@@ -353,35 +354,35 @@ impl Writer<'_> {
         };
         match outcome {
             Ok((revision, verdict)) => {
-                let history = &mut self.shared.histories[self.own].lock()[nth];
+                let history = &mut self.shared.histories[self.index].lock()[nth];
                 history.acknowledged = number;
                 history.revision = revision;
                 self.acknowledged(verdict);
             }
             Err(error) if error.kind().maybe_applied() => {
-                self.shared.failed(&error, |figures| figures.unknown += 1);
+                self.shared.failed(&error, |stats| stats.unknown += 1);
             }
             Err(error) => {
-                self.shared.histories[self.own].lock()[nth].refused.push(number);
-                self.shared.failed(&error, |figures| figures.refused += 1);
+                self.shared.histories[self.index].lock()[nth].refused.push(number);
+                self.shared.failed(&error, |stats| stats.refused += 1);
             }
         }
     }
 
     fn acknowledged(&self, verdict: Verdict) {
         let mut progress = self.shared.progress.lock();
-        progress.figures.acknowledged += 1;
-        progress.figures.judge(verdict);
+        progress.stats.acknowledged += 1;
+        progress.stats.record(verdict);
         let pause = progress.last.elapsed();
-        progress.figures.longest_pause = progress.figures.longest_pause.max(pause);
+        progress.stats.longest_pause = progress.stats.longest_pause.max(pause);
         progress.last = Instant::now();
     }
 }
 
-/// A put gives a larger revision than the one before it did.
+/// Revisions must increase.
 fn put_verdict(before: &History, key: &str, revision: u64) -> (u64, Verdict) {
     let verdict = if revision > before.revision {
-        Verdict::Right
+        Verdict::Valid
     } else {
         let earlier = before.revision;
         Verdict::Wrong(format!("{key} was given revision {revision} after {earlier}"))
@@ -389,14 +390,14 @@ fn put_verdict(before: &History, key: &str, revision: u64) -> (u64, Verdict) {
     (revision, verdict)
 }
 
-/// A delete says whether the key existed, which is known unless the outcome of a write before it is open.
+/// A delete must report correctly whether the key existed, unless an earlier write's outcome is unknown.
 fn delete_verdict(before: &History, key: &str, existed: bool) -> (u64, Verdict) {
-    let there = written(key, before.acknowledged).is_some();
-    let verdict = if existed == there || !before.is_certain() {
-        Verdict::Right
+    let present = written(key, before.acknowledged).is_some();
+    let verdict = if existed == present || !before.is_certain() {
+        Verdict::Valid
     } else {
         let acknowledged = before.acknowledged;
-        Verdict::Wrong(format!("deleting {key} behind write {acknowledged}: existed={existed}"))
+        Verdict::Wrong(format!("deleting {key} after write {acknowledged}: existed={existed}"))
     };
     (before.revision, verdict)
 }

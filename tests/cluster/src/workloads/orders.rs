@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvcore::api::{Bytes, CallOptions, ClaimOptions, Client, Kind, Result, Transaction};
 
 use super::application::Application;
-use crate::client::patient;
+use crate::client::retrying_client;
 
 const QUEUE: Bytes = Bytes::from_static(b"orders");
 const SHOPS: u64 = 8;
@@ -16,7 +16,7 @@ impl Application {
     /// # Panics
     /// If the cluster does not answer.
     pub fn with_orders(mut self, endpoints: &str) -> Application {
-        let client = patient(endpoints);
+        let client = retrying_client(endpoints);
         client.colocate("shop/".into(), 1, CallOptions::default()).wait().unwrap();
         client.close();
         self.spawn(endpoints, "orders", place_and_fulfil);

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use kvcore::api::{Bytes, CallOptions, Client};
 
-/// What became of the writes of a storm: how many ended how, and what one of them said.
+/// The count and a sample message for each outcome of a write burst.
 pub type Outcomes = BTreeMap<String, (usize, String)>;
 
-/// Begins so many writes at once, through all of these clients. Each has little time, so that it is not tried again
-/// until there is room for it.
-pub fn storm(clients: &[Client], writes: usize, value: &Bytes) -> Outcomes {
+/// Starts all writes at once, spread over the clients. A short timeout keeps them from retrying until admitted.
+pub fn write_burst(clients: &[Client], writes: usize, value: &Bytes) -> Outcomes {
     let options =
         || CallOptions { timeout: Some(Duration::from_millis(300)), ..CallOptions::default() };
     let put = |(number, client): (usize, &Client)| {
@@ -20,9 +19,9 @@ pub fn storm(clients: &[Client], writes: usize, value: &Bytes) -> Outcomes {
     let mut outcomes = Outcomes::new();
     for put in puts {
         let outcome = put.wait();
-        let said = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let message = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
         let name = outcome.map_or_else(|error| error.kind().to_string(), |_| "done".to_owned());
-        outcomes.entry(name).or_insert((0, said)).0 += 1;
+        outcomes.entry(name).or_insert((0, message)).0 += 1;
     }
     outcomes
 }

@@ -9,10 +9,10 @@ use kvcore::api::{Bytes, CallOptions, Client, ScanOptions};
 
 use crate::wait::eventually;
 
-/// How long a step may take: nobody is to give up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Scans that run beside something else. Ended by [`stop`](Scanners::stop), or when dropped.
+/// Background scans that run until [`stop`](Scanners::stop) or drop.
 pub struct Scanners {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -25,7 +25,7 @@ struct Shared {
 }
 
 impl Scanners {
-    /// Writes so many keys with that value, and returns them in their order.
+    /// Writes `keys` keys with this value, and returns them in order.
     ///
     /// # Panics
     /// If one cannot be written.
@@ -34,15 +34,15 @@ impl Scanners {
         // About a mebibyte at a time.
         for chunk in keys.chunks((1 << 20) / (value.len() + 100) + 1) {
             let pairs = chunk.iter().map(|key| (key.clone(), value.clone())).collect();
-            let options = CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() };
+            let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
             let done = client.put_many(pairs, options).wait().unwrap();
             assert!(done.iter().all(Result::is_ok), "{done:?}");
         }
         keys
     }
 
-    /// Has each of these clients scan everything, that many keys at least, until it is stopped. Waits until each could
-    /// have been through it once.
+    /// Runs repeated full scans on each client; each must find at least `keys` keys. Waits until one scan's worth
+    /// of keys per client has been read.
     ///
     /// # Panics
     /// If that takes too long.
@@ -58,7 +58,7 @@ impl Scanners {
             })
         });
         let scanners = Scanners { threads: threads.collect(), shared };
-        eventually(PATIENCE, "all to scan", || match scanners.scanned() {
+        eventually(TIMEOUT, "all to scan", || match scanners.scanned() {
             found if found >= enough => Ok(()),
             found if scanners.threads.iter().any(JoinHandle::is_finished) => {
                 panic!("a scan has failed after {found} of {enough} keys")
@@ -73,7 +73,7 @@ impl Scanners {
         self.shared.scanned.load(Ordering::Relaxed)
     }
 
-    /// Ends all scans; how many keys they have read.
+    /// Stops the scans and returns the number of keys read.
     ///
     /// # Panics
     /// If one has failed.
@@ -94,7 +94,7 @@ impl Drop for Scanners {
 
 impl Shared {
     fn scan(&self, client: &Client) {
-        let options = ScanOptions { timeout: Some(PATIENCE), ..ScanOptions::default() };
+        let options = ScanOptions { timeout: Some(TIMEOUT), ..ScanOptions::default() };
         let scan = client.scan(options).unwrap();
         let mut found = 0;
         while !self.stop.load(Ordering::Relaxed) {

@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use cluster::{Cluster, Running, Stage, binary, distkv, eventually, patient};
+use cluster::{
+    Cluster, Running, StopOnDrop, TestEnv, binary, distkv, ensure, eventually, retrying_client,
+};
 use kvcore::api::{Bytes, CallOptions, Client, Error, Node, NodeConfig};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -35,42 +37,26 @@ fn add_bulk(client: &Client) {
 }
 
 fn begin_backup(file: &Path, endpoints: &str, rate: &str) -> Running {
-    let running = Running::begin(&[
-        "backup",
-        file.to_str().unwrap(),
-        "--endpoints",
-        endpoints,
-        "--rate",
-        rate,
-        "--timeout=15",
-    ]);
+    let connection = ["--endpoints", endpoints, "--timeout=15"];
+    let backup = ["backup", file.to_str().unwrap(), "--rate", rate];
+    let running = Running::spawn(&[&backup[..], &connection].concat());
     let part = file.with_extension("part");
     eventually(TIMEOUT, "the backup to begin", || {
-        (part.metadata().is_ok_and(|found| found.len() > 0) || rate != "1KiB" && file.exists())
-            .then_some(())
-            .ok_or("no header")
+        let has_header = part.metadata().is_ok_and(|found| found.len() > 0);
+        ensure(has_header || rate != "1KiB" && file.exists(), "no header")
     });
     running
 }
 
-/// Ends the transfers, also when the test fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 fn bank(rounds: usize) {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &[]);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &[]);
     let (endpoints, stop, transfers) =
         (cluster.endpoints(), AtomicBool::new(false), AtomicU64::new(0));
-    let client = patient(&endpoints);
+    let client = retrying_client(&endpoints);
     (0..ACCOUNTS).for_each(|number| put(&client, account(number), OPENING_BALANCE.to_string()));
     add_bulk(&client);
-    let file = |round: usize| stage.path().join(format!("backup-{round}"));
+    let file = |round: usize| env.path().join(format!("backup-{round}"));
     let transfer = |random: &mut StdRng| {
         let (from, step) = (random.random_range(0..ACCOUNTS), random.random_range(1..ACCOUNTS));
         let amount = random.random_range(1..50);
@@ -88,7 +74,7 @@ fn bank(rounds: usize) {
         )
     };
     std::thread::scope(|scope| {
-        let _stop = Stop(&stop);
+        let _stop = StopOnDrop(&stop);
         for seed in 0..4 {
             let (transfer, stop, transfers) = (&transfer, &stop, &transfers);
             scope.spawn(move || {
@@ -101,39 +87,33 @@ fn bank(rounds: usize) {
         for round in 0..rounds {
             let before = transfers.load(Ordering::Relaxed);
             eventually(TIMEOUT, "transfers", || {
-                (transfers.load(Ordering::Relaxed) > before + 20).then_some(()).ok_or("too few")
+                ensure(transfers.load(Ordering::Relaxed) > before + 20, "too few")
             });
             let backup = begin_backup(&file(round), &endpoints, "2MiB");
             match round % 3 {
                 0 => {
-                    let victim = &mut cluster.seats[round / 3 % 3];
+                    let victim = &mut cluster.nodes[round / 3 % 3];
                     victim.kill();
                     victim.start();
                 }
                 // The next backup begins while replicas move.
                 1 => {
-                    let mut seat =
-                        stage.seat(&format!("joiner-{round}")).with(&["--join", &endpoints]);
-                    seat.start();
-                    cluster.seats.push(seat);
+                    let mut node =
+                        env.node(&format!("joiner-{round}")).with(&["--join", &endpoints]);
+                    node.start();
+                    cluster.nodes.push(node);
                 }
-                _ => drop(
-                    distkv(&[
-                        "leave",
-                        &cluster.seats[3].address,
-                        "--endpoints",
-                        &endpoints,
-                        "--timeout=30",
-                    ])
-                    .ok(),
-                ),
+                _ => {
+                    let node = &cluster.nodes[3].address;
+                    distkv(&["leave", node, "--endpoints", &endpoints, "--timeout=30"]).ok();
+                }
             }
-            backup.finish(Vec::new()).ok();
-            cluster.seats.truncate(if round % 3 == 2 { 3 } else { 4 });
+            backup.wait().ok();
+            cluster.nodes.truncate(if round % 3 == 2 { 3 } else { 4 });
         }
     });
     for round in 0..rounds {
-        let dir = stage.path().join("restored");
+        let dir = env.path().join("restored");
         distkv(&["restore", file(round).to_str().unwrap(), "--data-dir", dir.to_str().unwrap()])
             .ok();
         let node = Node::start(NodeConfig { data_dir: Some(dir.clone()), ..NodeConfig::default() })
@@ -171,13 +151,12 @@ fn many_backups_during_transfers_kills_and_moves_restore_to_the_exact_total() {
 
 #[test]
 fn an_interrupted_backup_blocks_no_write_and_keeps_the_earlier_one() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &[]);
-    let (endpoints, file) = (cluster.endpoints(), stage.path().join("backup"));
-    let (client, part) = (patient(&endpoints), file.with_extension("part"));
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &[]);
+    let (endpoints, file) = (cluster.endpoints(), env.path().join("backup"));
+    let (client, part) = (retrying_client(&endpoints), file.with_extension("part"));
     add_bulk(&client);
-    let backup =
-        || distkv(&["backup", file.to_str().unwrap(), "--endpoints", &endpoints, "--timeout=30"]);
+    let backup = || cluster.cli(&["backup", file.to_str().unwrap()]);
     backup().ok();
     let earlier = fs::read(&file).unwrap();
 
@@ -191,7 +170,7 @@ fn an_interrupted_backup_blocks_no_write_and_keeps_the_earlier_one() {
 
     let cancelled = begin_backup(&file, &endpoints, "1KiB");
     cancelled.signal("INT");
-    cancelled.finish(Vec::new()).assert_refused("Cancelled", &[]);
+    cancelled.wait().assert_refused("Cancelled", &[]);
     assert!(!part.exists() && fs::read(&file).unwrap() == earlier);
     backup().ok();
     assert_ne!(fs::read(&file).unwrap(), earlier);
@@ -199,19 +178,12 @@ fn an_interrupted_backup_blocks_no_write_and_keeps_the_earlier_one() {
 
 #[test]
 fn a_killed_restore_keeps_nodes_out_until_it_is_repeated() {
-    let stage = Stage::new();
-    let (cluster, mut seat) = (Cluster::of(&stage, 1, &[]), stage.seat("restored"));
-    add_bulk(&patient(&cluster.endpoints()));
-    let file = stage.path().join("backup");
-    distkv(&[
-        "backup",
-        file.to_str().unwrap(),
-        "--endpoints",
-        &cluster.endpoints(),
-        "--timeout=30",
-    ])
-    .ok();
-    let (whole, dir) = (fs::read(&file).unwrap(), seat.data_dir.display().to_string());
+    let env = TestEnv::new();
+    let (cluster, mut node) = (Cluster::of(&env, 1, &[]), env.node("restored"));
+    add_bulk(&cluster.client());
+    let file = env.path().join("backup");
+    cluster.cli(&["backup", file.to_str().unwrap()]).ok();
+    let (whole, dir) = (fs::read(&file).unwrap(), node.data_dir.display().to_string());
 
     let mut killed = Command::new(binary())
         .args(["restore", "-", "--data-dir", &dir])
@@ -220,15 +192,15 @@ fn a_killed_restore_keeps_nodes_out_until_it_is_repeated() {
         .unwrap();
     let mut pipe = killed.stdin.take().unwrap();
     pipe.write_all(&whole[..whole.len() / 2]).unwrap();
-    eventually(TIMEOUT, "the restore to begin", || seat.data_dir.join("state/CURRENT").metadata());
+    eventually(TIMEOUT, "the restore to begin", || node.data_dir.join("state/CURRENT").metadata());
     killed.kill().unwrap();
     killed.wait().unwrap();
-    seat.refuse().assert_refused("InvalidArgument", &["restore", "interrupted"]);
+    node.fail_to_start().assert_refused("InvalidArgument", &["restore", "interrupted"]);
 
     cluster::distkv_with(&["restore", "-", "--data-dir", &dir], whole).ok();
-    seat.start();
+    node.start();
     assert_eq!(
-        distkv(&["count", "bulk", "--endpoints", &seat.address, "--timeout=30"]).ok(),
+        distkv(&["count", "bulk", "--endpoints", &node.address, "--timeout=30"]).ok(),
         "64\n"
     );
 }

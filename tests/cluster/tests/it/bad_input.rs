@@ -2,23 +2,23 @@
 
 use std::net::TcpListener;
 
-use cluster::{Cluster, Exit, Seat, Stage, distkv, distkv_with, unused_address};
+use cluster::{Cluster, Exit, TestEnv, TestNode, distkv, distkv_with, unused_address};
 
 const KEY_BYTES: usize = 16 * 1024;
 const VALUE_BYTES: usize = 8 * 1024 * 1024;
 
 #[test]
 fn keys_and_values_have_limits() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=4"]);
-    let endpoints = format!("--endpoints={}", cluster.seats[0].address);
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=4"]);
+    let endpoints = format!("--endpoints={}", cluster.nodes[0].address);
     let long = "k".repeat(KEY_BYTES + 1);
     let at_limit = "k".repeat(KEY_BYTES);
 
-    for verb in ["put", "get", "delete"] {
-        let call = |key: &str| match verb {
-            "put" => distkv(&[verb, key, "value", &endpoints]),
-            _ => distkv(&[verb, key, &endpoints]),
+    for command in ["put", "get", "delete"] {
+        let call = |key: &str| match command {
+            "put" => distkv(&[command, key, "value", &endpoints]),
+            _ => distkv(&[command, key, &endpoints]),
         };
         call("").assert_refused("InvalidArgument", &["key is empty", "`16384`"]);
         call(&long).assert_refused("TooLarge", &["key", "`16385`", "`16384`"]);
@@ -43,7 +43,7 @@ fn keys_and_values_have_limits() {
 }
 
 #[test]
-fn a_command_line_without_sense_is_a_usage_error() {
+fn an_invalid_command_line_is_a_usage_error() {
     for line in [
         vec![],
         vec!["fly"],
@@ -73,9 +73,9 @@ fn a_command_line_without_sense_is_a_usage_error() {
         vec!["verify"],
         vec!["inspect"],
     ] {
-        let ran = distkv(&line);
-        assert_eq!((ran.code, ran.stdout.as_str()), (Some(2), ""), "{line:?}: {ran:?}");
-        assert!(!ran.stderr.is_empty(), "{line:?} says nothing");
+        let output = distkv(&line);
+        assert_eq!((output.code, output.stdout.as_str()), (Some(2), ""), "{line:?}: {output:?}");
+        assert!(!output.stderr.is_empty(), "{line:?} printed no error");
     }
 }
 
@@ -83,14 +83,14 @@ fn a_command_line_without_sense_is_a_usage_error() {
 fn endpoints_that_do_not_parse_or_answer_are_named() {
     distkv(&["get", "k", "--endpoints=127.0.0.1"])
         .assert_refused("InvalidArgument", &["`127.0.0.1`"]);
-    let nobody = unused_address();
-    distkv(&["get", "k", "--endpoints", &nobody, "--timeout=1"])
-        .assert_refused("Unavailable", &[&nobody]);
+    let unreachable = unused_address();
+    distkv(&["get", "k", "--endpoints", &unreachable, "--timeout=1"])
+        .assert_refused("Unavailable", &[&unreachable]);
 }
 
 #[test]
 fn settings_out_of_range_are_named() {
-    let stage = Stage::new();
+    let env = TestEnv::new();
     for (flag, words) in [
         ("--listen=here", &["listen", "`here`"][..]),
         ("--listen=127.0.0.1", &["listen", "`127.0.0.1`"]),
@@ -106,17 +106,17 @@ fn settings_out_of_range_are_named() {
         ("--snapshot-rate=0", &["`snapshot_rate`", "`0`", "least=`1048576`"]),
         ("--compaction-rate=64GiB", &["`compaction_rate`", "most=`17179869184`"]),
     ] {
-        let dir = stage.path().join("untouched");
-        let ran = distkv(&["serve", flag, "--data-dir", dir.to_str().unwrap()]);
-        ran.assert_refused("InvalidArgument", words);
-        assert!(!dir.exists(), "{flag}: the directory was not even made");
+        let dir = env.path().join("untouched");
+        let output = distkv(&["serve", flag, "--data-dir", dir.to_str().unwrap()]);
+        output.assert_refused("InvalidArgument", words);
+        assert!(!dir.exists(), "{flag}: the directory was not created");
     }
 }
 
 #[test]
-fn a_config_file_is_named_with_what_is_wrong_in_it() {
-    let stage = Stage::new();
-    let file = stage.path().join("node.toml");
+fn config_errors_name_the_file_and_the_cause() {
+    let env = TestEnv::new();
+    let file = env.path().join("node.toml");
     let path = file.to_str().unwrap();
     let serve = || distkv(&["serve", "--in-memory", "--config", path]);
 
@@ -138,68 +138,68 @@ fn a_config_file_is_named_with_what_is_wrong_in_it() {
 }
 
 #[test]
-fn a_config_file_says_what_flags_leave_open() {
-    let stage = Stage::new();
-    let file = stage.path().join("node.toml");
+fn flags_override_the_config_file() {
+    let env = TestEnv::new();
+    let file = env.path().join("node.toml");
     std::fs::write(&file, "partitions = 8\nlisten = \"127.0.0.1:1\"\nzone = \"rack-1\"\n").unwrap();
-    let mut seat = stage.seat("configured").with(&["--config", file.to_str().unwrap()]);
-    seat.start();
-    assert_eq!(seat.status().unwrap().partitions, 8);
-    assert_eq!(seat.members().unwrap()[0].zone.as_deref(), Some("rack-1"));
+    let mut node = env.node("configured").with(&["--config", file.to_str().unwrap()]);
+    node.start();
+    assert_eq!(node.status().unwrap().partitions, 8);
+    assert_eq!(node.members().unwrap()[0].zone.as_deref(), Some("rack-1"));
 }
 
 #[test]
-fn a_port_in_use_is_named_and_the_directory_let_go() {
-    let stage = Stage::new();
-    let mut seat = stage.seat("late");
+fn a_port_in_use_is_reported_and_the_directory_released() {
+    let env = TestEnv::new();
+    let mut node = env.node("late");
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    seat.address = taken.local_addr().unwrap().to_string();
-    seat.refuse().assert_refused("InvalidArgument", &[&seat.address.clone()]);
-    seat.address = unused_address();
-    seat.start();
+    node.address = taken.local_addr().unwrap().to_string();
+    node.fail_to_start().assert_refused("InvalidArgument", &[&node.address.clone()]);
+    node.address = unused_address();
+    node.start();
     drop(taken);
 }
 
 #[test]
-fn a_directory_in_use_is_named_and_the_port_let_go() {
-    let stage = Stage::new();
-    let mut owner = stage.seat("owner");
+fn a_directory_in_use_is_reported_and_the_port_released() {
+    let env = TestEnv::new();
+    let mut owner = env.node("owner");
     let ready = owner.start();
     distkv(&["put", "whose", "the owner's", "--endpoints", &owner.address]).ok();
 
-    let mut intruder = stage.seat("intruder");
-    intruder.data_dir = owner.data_dir.clone();
-    refused_by_directory(&mut intruder, "in use");
-    assert!(TcpListener::bind(&intruder.address).is_ok(), "the port is free again");
+    let mut second = env.node("second");
+    second.data_dir = owner.data_dir.clone();
+    refused_by_directory(&mut second, "in use");
+    assert!(TcpListener::bind(&second.address).is_ok(), "the port is free again");
 
     assert!(owner.is_running());
     let got = distkv(&["get", "whose", "--endpoints", &owner.address]).ok();
-    assert_eq!(got, "the owner's\n", "the owner did not notice");
+    assert_eq!(got, "the owner's\n", "the owner is unaffected");
     owner.kill();
-    let heir = intruder.start();
+    let successor = second.start();
     assert_eq!(
-        (heir.node, heir.cluster),
+        (successor.node, successor.cluster),
         (ready.node, ready.cluster),
         "a dead owner's lock is gone"
     );
 }
 
 #[test]
-fn only_the_directory_of_a_node_that_does_not_run_can_be_looked_into() {
-    let stage = Stage::new();
-    let mut seat = stage.seat("looked-into");
-    let dir = seat.data_dir.display().to_string();
+fn verify_and_inspect_need_a_stopped_node() {
+    let env = TestEnv::new();
+    let mut node = env.node("inspected");
+    let dir = node.data_dir.display().to_string();
     for command in ["verify", "inspect"] {
         distkv(&[command, &dir]).assert_refused("InvalidArgument", &["no such", &dir]);
     }
-    seat.start();
+    node.start();
     for command in ["verify", "inspect"] {
         distkv(&[command, &dir]).assert_refused("InvalidArgument", &["in use", &dir]);
     }
-    seat.kill();
+    node.kill();
     assert!(distkv(&["verify", &dir]).ok().ends_with("\nsound\n"));
     assert!(distkv(&["inspect", &dir]).ok().contains("metadata"));
-    let empty = stage.path().join("empty");
+    let empty = env.path().join("empty");
     std::fs::create_dir(&empty).unwrap();
     for command in ["verify", "inspect"] {
         distkv(&[command, empty.to_str().unwrap()]).assert_refused("NotFound", &["empty"]);
@@ -208,18 +208,18 @@ fn only_the_directory_of_a_node_that_does_not_run_can_be_looked_into() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_one_is_named() {
-    let stage = Stage::new();
-    let mut seat = stage.seat("file");
-    std::fs::write(&seat.data_dir, "not a directory").unwrap();
-    refused_by_directory(&mut seat, "directory");
-    let text = std::fs::read_to_string(&seat.data_dir).unwrap();
+fn a_file_as_data_directory_is_rejected() {
+    let env = TestEnv::new();
+    let mut node = env.node("file");
+    std::fs::write(&node.data_dir, "not a directory").unwrap();
+    refused_by_directory(&mut node, "directory");
+    let text = std::fs::read_to_string(&node.data_dir).unwrap();
     assert_eq!(text, "not a directory", "it was left alone");
 }
 
 #[track_caller]
-fn refused_by_directory(seat: &mut Seat, word: &str) {
-    let dir = seat.data_dir.display().to_string();
-    let exit: Exit = seat.refuse();
+fn refused_by_directory(node: &mut TestNode, word: &str) {
+    let dir = node.data_dir.display().to_string();
+    let exit: Exit = node.fail_to_start();
     exit.assert_refused("InvalidArgument", &[word, &dir]);
 }

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use cluster::{Cluster, Process, Stage, binary, distkv, distkv_with, unused_address};
+use cluster::{Cluster, Process, TestEnv, binary, distkv, distkv_with, unused_address};
 
 #[test]
 fn connection_flags_take_units_and_urls_and_may_come_first() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory", "--start-timeout=1m"]);
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory", "--start-timeout=1m"]);
     let url = format!("http://{}/", cluster.endpoints());
     let run = |line: &[&str]| distkv(&[&["--endpoints", &url, "--timeout=30s"], line].concat());
     for key in ["a", "b1", "b2", "b3", "c"] {
@@ -34,9 +34,9 @@ fn connection_flags_take_units_and_urls_and_may_come_first() {
 
 #[test]
 fn get_raw_writes_only_the_value() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory"]);
-    let at = format!("--endpoints={}", cluster.endpoints());
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory"]);
+    let at = cluster.endpoints_flag();
     let value = Vec::from_iter(0..=255);
     distkv_with(&["put", "k", "-", "--timeout=30s", &at], value.clone()).ok();
     assert_eq!(
@@ -63,8 +63,8 @@ fn run_at_home(home: &Path, line: &str) -> String {
 
 #[test]
 fn a_tilde_is_the_home_directory_in_every_path() {
-    let stage = Stage::new();
-    let (home, address) = (stage.path(), unused_address());
+    let env = TestEnv::new();
+    let (home, address) = (env.path(), unused_address());
     fs::create_dir(home.join("cwd")).unwrap();
     run_at_home(home, "certs ca ~/ca");
     run_at_home(home, "certs node 127.0.0.1 --ca=~/ca --out=~/node");

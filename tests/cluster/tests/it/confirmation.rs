@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use cluster::{Cluster, Ran, Stage, binary, eventually, patient};
+use cluster::{Cluster, Output, TestEnv, binary, eventually};
 use kvcore::api::CallOptions;
 
 const QUESTION: &str = "Continue? [y/N] ";
@@ -18,10 +18,11 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub fn new(stage: &Stage, name: &str, nodes: usize, flags: &[&str]) -> Operator {
-        let seats = (0..nodes).map(|nth| stage.seat(&format!("{name}-{nth}"))).collect();
-        let cluster = Cluster::found(seats, &[&["--partitions=2", "--in-memory"], flags].concat());
-        Operator { cluster, dir: stage.path().into() }
+    pub fn new(env: &TestEnv, name: &str, count: usize, flags: &[&str]) -> Operator {
+        let nodes = (0..count).map(|nth| env.node(&format!("{name}-{nth}"))).collect();
+        let cluster =
+            Cluster::bootstrap(nodes, &[&["--partitions=2", "--in-memory"], flags].concat());
+        Operator { cluster, dir: env.path().into() }
     }
 
     /// Runs a line with a program that takes it as `-c`, and a time limit.
@@ -36,10 +37,14 @@ impl Operator {
     }
 
     /// Runs a line without a terminal.
-    pub fn script(&self, line: &str) -> Ran {
+    pub fn script(&self, line: &str) -> Output {
         let output = self.shell(&["sh"], line).stdin(Stdio::null()).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Ran { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+        Output {
+            code: output.status.code(),
+            stdout: text(output.stdout),
+            stderr: text(output.stderr),
+        }
     }
 
     /// Runs a line on a pseudo-terminal, and types `answer` at each question. Returns the exit status and all output.
@@ -89,26 +94,26 @@ impl Operator {
     /// Checks that a command succeeds without a terminal, and warns with these words. Returns its stdout.
     #[track_caller]
     fn warns(&self, line: &str, words: &[&str]) -> String {
-        let ran = self.script(line);
+        let output = self.script(line);
         assert!(
-            ran.stderr.starts_with("warning: this ") && ran.stderr.contains("--yes"),
-            "{ran:?}"
+            output.stderr.starts_with("warning: this ") && output.stderr.contains("--yes"),
+            "{output:?}"
         );
-        self.assert_names_cluster(&ran.stderr, words);
-        ran.ok()
+        self.assert_names_cluster(&output.stderr, words);
+        output.ok()
     }
 
     /// Checks that a command succeeds without a terminal, and writes nothing to stderr. Returns its stdout.
     #[track_caller]
     pub fn quietly(&self, line: &str) -> String {
-        let ran = self.script(line);
-        assert_eq!(ran.stderr, "", "{line}");
-        ran.ok()
+        let output = self.script(line);
+        assert_eq!(output.stderr, "", "{line}");
+        output.ok()
     }
 
     #[track_caller]
     fn assert_names_cluster(&self, text: &str, words: &[&str]) {
-        let node = &self.cluster.seats[0];
+        let node = &self.cluster.nodes[0];
         let id = node.status().unwrap().cluster;
         for word in [&[id.as_str(), node.address.as_str()], words].concat() {
             assert!(text.contains(word), "expected {word} in: {text}");
@@ -118,8 +123,8 @@ impl Operator {
 
 #[test]
 fn a_question_needs_a_terminal_and_a_yes() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
     let fill = || operator.quietly("distkv commit --put a/1 x --put a/2 x --put b x");
     let delete = "distkv delete-prefix a/";
     fill();
@@ -155,9 +160,9 @@ fn a_question_needs_a_terminal_and_a_yes() {
 
 #[test]
 fn removing_nodes_and_replicas_is_confirmed() {
-    let stage = Stage::new();
-    let mut operator = Operator::new(&stage, "node", 3, &[]);
-    let [second, third] = [1, 2].map(|nth| operator.cluster.seats[nth].address.clone());
+    let env = TestEnv::new();
+    let mut operator = Operator::new(&env, "node", 3, &[]);
+    let [second, third] = [1, 2].map(|nth| operator.cluster.nodes[nth].address.clone());
     let members = "distkv members | cut -c1-48";
     operator.declines("distkv leave $UNSET", &["No node was named"], members);
     operator.script("distkv leave \"$UNSET\"").assert_usage_error("neither a node id");
@@ -168,26 +173,29 @@ fn removing_nodes_and_replicas_is_confirmed() {
 
     let (code, shown) = operator.terminal(&format!("distkv leave {third}"), "yes\n");
     assert!(code == Some(0) && shown.contains("left\n") && !shown.contains("No node"), "{shown}");
-    operator.cluster.seats.pop();
+    operator.cluster.nodes.pop();
     operator.warns("distkv tune --replication-factor=1", &["from 3 to 1"]);
     let unnamed = format!("distkv leave --no-wait --endpoints={second}");
-    let ran = operator.script(&unnamed);
-    assert!(ran.stderr.starts_with("warning: ") && ran.stderr.contains("No node was"), "{ran:?}");
-    assert_eq!(ran.ok(), "leaving\n");
+    let output = operator.script(&unnamed);
+    assert!(
+        output.stderr.starts_with("warning: ") && output.stderr.contains("No node was"),
+        "{output:?}"
+    );
+    assert_eq!(output.ok(), "leaving\n");
 }
 
 #[test]
 fn finalizing_is_confirmed_if_it_changes_the_level() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &["--feature-level=10"]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &["--feature-level=10"]);
     operator.asks("distkv upgrade finalize", &["from 10 permanently"], "distkv upgrade status");
     operator.does_not_ask("distkv upgrade finalize", 0);
 }
 
 #[test]
-fn restoring_and_loading_say_what_they_overwrite() {
-    let stage = Stage::new();
-    let [operator, other] = ["one", "other"].map(|name| Operator::new(&stage, name, 1, &[]));
+fn restoring_and_loading_report_what_they_overwrite() {
+    let env = TestEnv::new();
+    let [operator, other] = ["one", "other"].map(|name| Operator::new(&env, name, 1, &[]));
     operator.quietly("distkv commit --put a/1 old --put a/2 old --put b old; distkv backup b");
     operator.quietly("distkv dump d; distkv commit --put a/1 new --delete a/2 --put b new");
 
@@ -205,14 +213,14 @@ fn restoring_and_loading_say_what_they_overwrite() {
     other.does_not_ask("distkv load d", 0);
     other.quietly("distkv put b new; echo '{\"offset\":4,\"lines\":1}' > d.progress");
     other.asks("distkv load d", &["loads d (", "overwrites"], "distkv scan; ls d*");
-    let source = operator.cluster.seats[0].status().unwrap().cluster;
+    let source = operator.cluster.nodes[0].status().unwrap().cluster;
     other.warns("distkv restore b --prefix a/", &["ANOTHER cluster", &source]);
 }
 
 #[test]
 fn replacing_a_file_is_confirmed() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
     operator.does_not_ask("distkv put a 1 && distkv backup b && distkv dump d", 0);
     operator.quietly("distkv backup b && distkv dump d && distkv put c 2");
     operator.asks("distkv backup b", &["replaces b, the backup of 20"], "cksum b*");
@@ -226,24 +234,24 @@ fn replacing_a_file_is_confirmed() {
 
 #[test]
 fn replacing_a_salvage_is_confirmed() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
-    let mut operator = Operator { cluster, dir: stage.path().into() };
-    operator.cluster.seats[0].ask_to_end("TERM");
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2"]);
+    let mut operator = Operator { cluster, dir: env.path().into() };
+    operator.cluster.nodes[0].stop("TERM");
     let line =
-        format!("\"$PROGRAM\" salvage '{}' --out s", operator.cluster.seats[0].data_dir.display());
+        format!("\"$PROGRAM\" salvage '{}' --out s", operator.cluster.nodes[0].data_dir.display());
     operator.does_not_ask(&line, 0);
-    let first = fs::read(stage.path().join("s")).unwrap();
+    let first = fs::read(env.path().join("s")).unwrap();
     let (code, shown) = operator.terminal(&line, "n\n");
     assert!(code == Some(1) && shown.contains("replaces s, the backup of"), "{shown}");
-    assert!(fs::read(stage.path().join("s")).unwrap() == first);
+    assert!(fs::read(env.path().join("s")).unwrap() == first);
     operator.quietly(&line);
 }
 
 #[test]
 fn access_changes_and_a_quota_on_all_keys_are_confirmed() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
     let create =
         "distkv role add app && distkv role grant app read a/ && distkv user add ann --role app";
     let state = "distkv user list; distkv role list; distkv quota list | cut -c1-30";
@@ -267,9 +275,9 @@ fn access_changes_and_a_quota_on_all_keys_are_confirmed() {
 
 #[test]
 fn ending_locks_and_leases_by_name_is_confirmed() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
-    let (holder, ttl) = (patient(&operator.cluster.endpoints()), Duration::from_secs(600));
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    let (holder, ttl) = (operator.cluster.client(), Duration::from_secs(600));
     let _lease = holder.lease(ttl, CallOptions::default()).wait().unwrap();
     let leases = holder.leases(None, 1, CallOptions::default()).wait().unwrap().leases;
     let line = format!("distkv revoke-leases --owner '{}'", leases[0].owner.as_ref().unwrap());

@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use cluster::{Cluster, Seat, Stage, eventually, partition_keys, patient, throughout};
+use cluster::{
+    Cluster, TestEnv, TestNode, ensure, eventually, partition_keys, retrying_client, throughout,
+};
 use kvcore::api::{Bytes, CallOptions, Client, Expiry, Lease, Revision, Watch, WatchOptions};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PARTITIONS: u16 = 4;
 const TTL: Duration = Duration::from_secs(12);
 
@@ -20,7 +22,7 @@ const LEASES: usize = 24;
 type History = BTreeMap<Bytes, Vec<Option<(Revision, Bytes)>>>;
 
 fn options() -> CallOptions {
-    CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() }
+    CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() }
 }
 
 /// One thread per partition, each of which puts and deletes one key until it is stopped.
@@ -61,9 +63,9 @@ impl Writers {
     fn wait_for_progress(&self) {
         for written in &self.written {
             let target = written.load(Ordering::Relaxed) + 20;
-            eventually(PATIENCE, "more writes", || {
+            eventually(TIMEOUT, "more writes", || {
                 let count = written.load(Ordering::Relaxed);
-                if count >= target { Ok(()) } else { Err(count) }
+                ensure(count >= target, count)
             });
         }
     }
@@ -85,7 +87,7 @@ fn collect(watch: Watch) -> JoinHandle<History> {
     thread::spawn(move || {
         let (mut history, mut ended) = (History::new(), 0);
         while ended < PARTITIONS {
-            let event = watch.recv_timeout(PATIENCE).unwrap().expect("another event");
+            let event = watch.recv_timeout(TIMEOUT).unwrap().expect("another event");
             if event.value.as_deref() == Some(b"end") {
                 ended += 1;
             } else {
@@ -106,12 +108,12 @@ fn lease_with_key(client: &Client, key: Bytes) -> Lease {
     lease
 }
 
-fn survive(fail: fn(&mut Seat), recover: fn(&mut Seat)) {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &[&format!("--partitions={PARTITIONS}")]);
-    cluster.wait_even(PATIENCE);
+fn survive(fail: fn(&mut TestNode), recover: fn(&mut TestNode)) {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &[&format!("--partitions={PARTITIONS}")]);
+    cluster.wait_balanced(TIMEOUT);
     // Both clients first connect to the node that fails.
-    let [client, watcher] = [(); 2].map(|()| patient(&cluster.seats[0].address));
+    let [client, watcher] = [(); 2].map(|()| retrying_client(&cluster.nodes[0].address));
     let leases: Vec<_> =
         (0..LEASES).map(|n| lease_with_key(&client, format!("leased/{n}").into())).collect();
     let lock = client.lock("job".into(), TTL, None).wait().unwrap();
@@ -120,19 +122,19 @@ fn survive(fail: fn(&mut Seat), recover: fn(&mut Seat)) {
     let renewed = || {
         let lost =
             leases.iter().filter(|lease| lease.is_lost()).count() + usize::from(lock.is_lost());
-        if lost == 0 { Ok(()) } else { Err(format!("{lost} lost")) }
+        ensure(lost == 0, format!("{lost} lost"))
     };
 
     let mut writers = Writers::start(&client);
     writers.wait_for_progress();
-    assert!(!cluster.seats[0].led().unwrap().is_empty(), "the node leads a partition");
-    fail(&mut cluster.seats[0]);
+    assert!(!cluster.nodes[0].led_partitions().unwrap().is_empty(), "the node leads a partition");
+    fail(&mut cluster.nodes[0]);
     writers.wait_for_progress();
     // Longer than the TTL, so that only renewals through the new leaders can keep the leases.
     throughout(TTL + Duration::from_secs(2), "the leases are renewed", renewed);
-    recover(&mut cluster.seats[0]);
+    recover(&mut cluster.nodes[0]);
     cluster.wait_settled();
-    cluster.wait_even(PATIENCE);
+    cluster.wait_balanced(TIMEOUT);
     writers.wait_for_progress();
 
     let written = writers.finish();
@@ -154,10 +156,10 @@ fn survive(fail: fn(&mut Seat), recover: fn(&mut Seat)) {
 
 #[test]
 fn leases_and_watches_survive_a_killed_node() {
-    survive(Seat::kill, |seat| drop(seat.start()));
+    survive(TestNode::kill, |node| drop(node.start()));
 }
 
 #[test]
 fn leases_and_watches_survive_a_stopped_node() {
-    survive(Seat::pause, Seat::wake);
+    survive(TestNode::pause, TestNode::resume);
 }

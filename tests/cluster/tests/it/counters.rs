@@ -1,22 +1,24 @@
 //! Counters incremented concurrently by compare-and-swap stay exact across kills and leader changes.
 //!
-//! `COUNTS=2000` runs it at length.
+//! `COUNTS=2000` runs a longer version.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, End, Stage, connect, eventually, patient};
+use cluster::{Cluster, StopOnDrop, TestEnv, connect, eventually};
 use kvcore::api::{Bytes, CallOptions, Client, Entry};
+
+use crate::support::env_number;
 
 const CLIENTS: usize = 8;
 const COUNTERS: u64 = 10;
 const PARTITIONS: u16 = 8;
-/// Increments of each client, at least, without `COUNTS`.
-const FEW: u64 = 150;
-/// What happens meanwhile, at least.
+/// The default for `COUNTS`: the minimum number of increments per client.
+const DEFAULT_COUNT: u64 = 150;
+/// The minimum number of faults.
 const KILLS: usize = 4;
 const TRANSFERS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn counter(number: u64) -> Bytes {
     Bytes::from(format!("counter {}", number % COUNTERS))
@@ -29,70 +31,69 @@ fn value(entry: &Entry) -> u64 {
 #[test]
 #[ignore = "long: make test-full"]
 fn increments_by_compare_and_set_are_exact() {
-    let counts = std::env::var("COUNTS").ok().filter(|text| !text.is_empty());
-    let counts: u64 = counts.map_or(FEW, |text| text.parse().expect("COUNTS is a number"));
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=8"]);
+    let counts = env_number("COUNTS").unwrap_or(DEFAULT_COUNT);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let endpoints = cluster.endpoints();
-    // It dies with nobody, and passes on what it does not lead.
+    // This member is never killed, and forwards requests to the leaders.
     let dir = tempfile::tempdir().unwrap();
     let member = cluster.member(dir.path());
-    let (done, over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let all = CLIENTS as u64 * counts;
-    let began = Instant::now();
-    let (mut kills, mut asked, mut transfers) = (0, 0, 0);
+    let started = Instant::now();
+    let (mut kills, mut attempts, mut transfers) = (0, 0, 0);
     std::thread::scope(|scope| {
-        let end = End(&over);
+        let end = StopOnDrop(&stop);
         for number in 0..CLIENTS {
-            // Half of them go through the member, half straight to the leaders, introduced by one node or another.
+            // Half of the clients use the member. The others are thin clients with different seed nodes.
             let mut addresses: Vec<&str> = endpoints.split(',').collect();
             addresses.rotate_left(number / 2 % 3);
             let client: Client = match number % 2 {
                 0 => member.client().unwrap(),
                 _ => connect(&addresses.join(",")).unwrap(),
             };
-            let (done, over) = (&done, &over);
+            let (done, stop) = (&done, &stop);
             scope.spawn(move || {
                 for made in 0.. {
-                    if made >= counts && over.load(Ordering::Relaxed) {
+                    if made >= counts && stop.load(Ordering::Relaxed) {
                         break;
                     }
                     let plus_one = |found: Option<Entry>| {
                         let before = found.as_ref().map_or(0, value);
                         Some(Bytes::copy_from_slice(&(before + 1).to_le_bytes()))
                     };
-                    let options = CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() };
+                    let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
                     let key = counter(made + number as u64);
                     client.update(key, plus_one, options).wait().unwrap().unwrap();
                     done.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
-        // Leaders are moved all the while, and a node is killed when another bit is done.
+        // Transfer leadership continuously, and kill a node after each eighth of the increments.
         let mut next = all / 8;
         while done.load(Ordering::Relaxed) < all || kills < KILLS || transfers < TRANSFERS {
-            assert!(began.elapsed() < 10 * PATIENCE, "{kills} kills, {transfers} transfers");
-            // Once only transfers are missing the kills stop: one before every transfer can keep all from succeeding.
+            assert!(started.elapsed() < 10 * TIMEOUT, "{kills} kills, {transfers} transfers");
+            // Stop killing once only transfers remain: a kill before each transfer could make them all fail.
             if done.load(Ordering::Relaxed) >= next && (next <= all || kills < KILLS) {
                 next += all / 8;
-                let victim = kills % cluster.seats.len();
-                cluster.seats[victim].kill();
-                cluster.seats[victim].start();
+                let victim = kills % cluster.nodes.len();
+                cluster.nodes[victim].kill();
+                cluster.nodes[victim].start();
                 kills += 1;
             }
-            transfers += usize::from(cluster.hand_on(PARTITIONS, asked));
-            asked += 1;
+            transfers += usize::from(cluster.rotate_leader(PARTITIONS, attempts));
+            attempts += 1;
         }
         drop(end);
     });
-    let (took, all) = (began.elapsed(), done.into_inner());
+    let (took, all) = (started.elapsed(), done.into_inner());
     println!("{all} increments, {kills} kills, {transfers} transfers in {took:.1?}");
-    let client = patient(&cluster.endpoints());
+    let client = cluster.client();
     let sum: u64 = (0..COUNTERS)
         .map(|number| client.get(counter(number), CallOptions::default()).wait().unwrap().unwrap())
         .map(|entry| value(&entry))
         .sum();
     assert_eq!(sum, all);
-    eventually(PATIENCE, "everything to be led again", || cluster.seats[0].status().map(drop));
+    eventually(TIMEOUT, "the first node to respond", || cluster.nodes[0].status().map(drop));
     member.close().unwrap();
 }

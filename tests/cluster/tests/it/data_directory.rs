@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use cluster::{Seat, Stage, distkv};
+use cluster::{TestEnv, TestNode, distkv};
+
+use crate::support::copy_dir;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,8 +38,8 @@ fn mode(path: &Path) -> u32 {
 }
 
 /// A running node whose key `who` holds its label.
-fn store(stage: &Stage, label: &str) -> Seat {
-    let mut node = stage.seat(label).with(&["--partitions=1", "--disk-reserve=1MiB"]);
+fn store(env: &TestEnv, label: &str) -> TestNode {
+    let mut node = env.node(label).with(&["--partitions=1", "--disk-reserve=1MiB"]);
     node.start();
     distkv(&["put", "who", label, "--endpoints", &node.address]).ok();
     node
@@ -45,7 +47,7 @@ fn store(stage: &Stage, label: &str) -> Seat {
 
 #[test]
 fn a_name_collision_is_refused_before_anything_changes() {
-    let stage = Stage::new();
+    let env = TestEnv::new();
     let names = [
         "snapshots/2025/a.csv",
         "reserve",
@@ -58,10 +60,10 @@ fn a_name_collision_is_refused_before_anything_changes() {
         "LOCK",
     ];
     for (nth, name) in names.into_iter().enumerate() {
-        let mut node = stage.seat(&format!("node-{nth}"));
+        let mut node = env.node(&format!("node-{nth}"));
         write(&node.data_dir, name);
         let before = listing(&node.data_dir);
-        node.refuse().assert_refused(
+        node.fail_to_start().assert_refused(
             "InvalidArgument",
             &["did not create", name.split('/').next().unwrap()],
         );
@@ -71,14 +73,14 @@ fn a_name_collision_is_refused_before_anything_changes() {
 
 #[test]
 fn unrelated_files_survive() {
-    let stage = Stage::new();
-    let mut node = stage.seat("node");
+    let env = TestEnv::new();
+    let mut node = env.node("node");
     let early = ["notes.txt", "lost+found/1", "log/lost+found/1"];
     let late = ["snapshots/2025/a.csv", "snapshots/a.png", "log/app.log"];
     for names in [early, late] {
         names.iter().for_each(|name| write(&node.data_dir, name));
         node.start();
-        node.ask_to_end("TERM");
+        node.stop("TERM");
     }
     for name in early.iter().chain(&late) {
         assert_eq!(fs::read(node.data_dir.join(name)).unwrap(), b"mine");
@@ -88,12 +90,12 @@ fn unrelated_files_survive() {
 
 #[test]
 fn a_node_stops_when_its_files_are_removed() {
-    let stage = Stage::new();
+    let env = TestEnv::new();
     for part in ["", "log", "state"] {
-        let mut node = store(&stage, &format!("without-{part}"));
+        let mut node = store(&env, &format!("without-{part}"));
         node.pause();
         fs::remove_dir_all(node.data_dir.join(part)).unwrap();
-        node.wake();
+        node.resume();
         let exit = node.wait_exit(TIMEOUT);
         assert!(
             !exit.status.success() && exit.error().contains("removed, moved or replaced"),
@@ -104,11 +106,11 @@ fn a_node_stops_when_its_files_are_removed() {
 
 #[test]
 fn replacing_the_directory_harms_neither_store() {
-    let stage = Stage::new();
-    let (mut node, mut other) = (store(&stage, "node"), store(&stage, "other"));
-    other.ask_to_end("TERM");
+    let env = TestEnv::new();
+    let (mut node, mut other) = (store(&env, "node"), store(&env, "other"));
+    other.stop("TERM");
     let before = listing(&other.data_dir);
-    let moved = stage.path().join("moved");
+    let moved = env.path().join("moved");
     fs::rename(&node.data_dir, &moved).unwrap();
     fs::rename(&other.data_dir, &node.data_dir).unwrap();
     assert!(!node.wait_exit(TIMEOUT).status.success());
@@ -120,13 +122,13 @@ fn replacing_the_directory_harms_neither_store() {
 
 #[test]
 fn new_files_are_private_and_replaced_files_keep_their_mode() {
-    let stage = Stage::new();
-    let node = store(&stage, "node");
+    let env = TestEnv::new();
+    let node = store(&env, "node");
     assert_eq!(mode(&node.data_dir), 0o700);
     for entry in fs::read_dir(&node.data_dir).unwrap().map(Result::unwrap) {
         assert_eq!(mode(&entry.path()) & 0o077, 0, "{entry:?}");
     }
-    let file = stage.path().join("dump");
+    let file = env.path().join("dump");
     let dump = || distkv(&["dump", file.to_str().unwrap(), "--endpoints", &node.address]).ok();
     dump();
     assert_eq!(mode(&file), 0o600);
@@ -136,24 +138,17 @@ fn new_files_are_private_and_replaced_files_keep_their_mode() {
 }
 
 #[test]
-fn whatever_verify_calls_sound_opens() {
-    let stage = Stage::new();
+fn every_directory_that_passes_verify_opens() {
+    let env = TestEnv::new();
     let mut original =
-        stage.seat("original").with(&["--partitions=1", "--disk-reserve=0", "--log-budget=64MiB"]);
+        env.node("original").with(&["--partitions=1", "--disk-reserve=0", "--log-budget=64MiB"]);
     original.start();
-    original.ask_to_end("TERM");
+    original.stop("TERM");
     let mut sound = 0;
     for name in listing(&original.data_dir).into_keys() {
         for truncate in [false, true] {
-            let mut copy = stage.seat("copy").with(&["--disk-reserve=0", "--log-budget=64MiB"]);
-            assert!(
-                std::process::Command::new("cp")
-                    .arg("-a")
-                    .args([&original.data_dir, &copy.data_dir])
-                    .status()
-                    .unwrap()
-                    .success()
-            );
+            let mut copy = env.node("copy").with(&["--disk-reserve=0", "--log-budget=64MiB"]);
+            assert!(copy_dir(&original.data_dir, &copy.data_dir));
             let path = copy.data_dir.join(&name);
             if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }.unwrap();
             if truncate {
@@ -161,7 +156,7 @@ fn whatever_verify_calls_sound_opens() {
             }
             if distkv(&["verify", copy.data_dir.to_str().unwrap()]).code == Some(0) {
                 sound += 1;
-                let started = copy.attempt();
+                let started = copy.try_start();
                 assert!(started.is_ok(), "{name:?}, truncated: {truncate}: {started:?}");
                 copy.kill();
             }
@@ -177,8 +172,8 @@ fn dump_and_load_leave_foreign_temporary_files_alone() {
         [("dump", "notes.part"), ("load", "notes.progress"), ("load", "notes.progress.part")]
     {
         for text in ["chapter one\n", "no newline", "\0\0\0", "two\tcolumns\n"] {
-            let stage = Stage::new();
-            let (file, foreign) = (stage.path().join("notes"), stage.path().join(name));
+            let env = TestEnv::new();
+            let (file, foreign) = (env.path().join("notes"), env.path().join(name));
             fs::write(&file, "").unwrap();
             fs::write(&foreign, text).unwrap();
             distkv(&[command, file.to_str().unwrap(), "--endpoints", &cluster::unused_address()])

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, distkv, eventually, patient, throughout};
-use kvcore::api::{Bytes, CallOptions, Client, Expiry, Kind, Lease};
-use kvcore::types::Token;
+use cluster::{Cluster, TestEnv, distkv, ensure, eventually, throughout};
+use kvcore::api::{CallOptions, Client, Expiry, Kind, Lease};
 
 use crate::full_disk::volume_of;
+use crate::support::incompressible_value;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(2);
@@ -20,20 +20,20 @@ fn lease_with_key(client: &Client, key: String) -> Lease {
     lease
 }
 
-/// Calls `disturb` until no renewal has been logged for well over a TTL, and then `repair`.
+/// Calls `inject_fault` until no renewal has been logged for well over a TTL, and then `repair`.
 #[track_caller]
-fn assert_leases_outlast(cluster: &Cluster, disturb: impl Fn(), repair: impl FnOnce()) {
-    let (client, leaving) = (patient(&cluster.endpoints()), patient(&cluster.endpoints()));
+fn assert_leases_outlast(cluster: &Cluster, inject_fault: impl Fn(), repair: impl FnOnce()) {
+    let (client, leaving) = (cluster.client(), cluster.client());
     let count = |prefix: &'static str| client.count(prefix.into(), CallOptions::default()).wait();
     let live = Vec::from_iter((0..LEASES).map(|n| lease_with_key(&client, format!("live/{n}"))));
     let _dead = lease_with_key(&leaving, "dead".into());
     eventually(TIMEOUT, "renewals to fail", || {
-        disturb();
-        live.iter().all(Lease::is_lost).then_some(()).ok_or("some are confirmed")
+        inject_fault();
+        ensure(live.iter().all(Lease::is_lost), "some are confirmed")
     });
     leaving.close();
     throughout(TTL, "the outage", || {
-        disturb();
+        inject_fault();
         Ok::<_, String>(())
     });
     repair();
@@ -49,34 +49,31 @@ fn assert_leases_outlast(cluster: &Cluster, disturb: impl Fn(), repair: impl FnO
 
 #[test]
 fn leases_outlast_a_full_disk() {
-    let stage = Stage::new();
-    let Some(volume) = volume_of(&stage, "small", 128) else { return };
-    let cluster = Cluster::found(vec![stage.seat("full").on_volume(volume)], &FLAGS);
-    let volume = cluster.seats[0].volume();
-    assert_leases_outlast(&cluster, || _ = volume.fill(), || volume.drain());
+    let env = TestEnv::new();
+    let Some(volume) = volume_of(&env, "small", 128) else { return };
+    let cluster = Cluster::bootstrap(vec![env.node("full").on_volume(volume)], &FLAGS);
+    let volume = cluster.nodes[0].volume();
+    assert_leases_outlast(&cluster, || _ = volume.fill(), || volume.free());
 }
 
 #[test]
 #[ignore = "long: make test-full"]
 fn leases_outlast_a_stalled_disk() {
-    let stage = Stage::new();
-    let cluster = Cluster::found(vec![stage.seat("stalled").on_power()], &FLAGS);
-    let power = cluster.seats[0].power();
-    let stall = || power.rule(&["stall sync /data/log/*.log"]);
-    assert_leases_outlast(&cluster, stall, || power.rule(&[]));
+    let env = TestEnv::new();
+    let cluster = Cluster::bootstrap(vec![env.node("stalled").with_faulty_disk()], &FLAGS);
+    let disk = cluster.nodes[0].disk();
+    let stall = || disk.set_rules(&["stall sync /data/log/*.log"]);
+    assert_leases_outlast(&cluster, stall, || disk.set_rules(&[]));
 }
 
 #[test]
 #[ignore = "long: make test-full"]
 fn compact_succeeds_right_after_deleting_what_has_filled_the_disk() {
-    let stage = Stage::new();
-    let Some(volume) = volume_of(&stage, "small", 200) else { return };
-    let cluster = Cluster::found(vec![stage.seat("full").on_volume(volume)], &FLAGS);
-    let client = patient(&cluster.endpoints());
-    // 512 KiB that do not compress.
-    let value = Bytes::from_iter(
-        (0..1_u32 << 16).flat_map(|n| Token::of(&n.to_le_bytes()).0.to_le_bytes()),
-    );
+    let env = TestEnv::new();
+    let Some(volume) = volume_of(&env, "small", 200) else { return };
+    let cluster = Cluster::bootstrap(vec![env.node("full").on_volume(volume)], &FLAGS);
+    let client = cluster.client();
+    let value = incompressible_value();
     // The first refusals end when the log has shrunk.
     let (mut written, mut refusals) = (0, 0);
     while refusals < 4 {
@@ -89,7 +86,7 @@ fn compact_succeeds_right_after_deleting_what_has_filled_the_disk() {
             Err(error) => panic!("{error}"),
         }
     }
-    let endpoints = format!("--endpoints={}", cluster.endpoints());
+    let endpoints = cluster.endpoints_flag();
     distkv(&["delete-prefix", "logs/", &endpoints, "--timeout=30"]).ok();
     let report = distkv(&["compact", "--json", &endpoints, "--timeout=30"]).ok();
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();

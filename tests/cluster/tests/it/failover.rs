@@ -2,17 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Network, Stage, connect, distkv, eventually, patient};
+use cluster::{Cluster, Network, TestEnv, connect, distkv, eventually};
 use kvcore::api::{CallOptions, Client, PartitionId};
 
-/// Only a deadline: the `failover` benchmark judges how long a failover takes.
+/// Only a deadline: the `failover` benchmark measures how long a failover takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
-fn what_is_put_at_one_node_is_got_at_another() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 3, &[]);
-    let at = |nth: usize| format!("--endpoints={}", cluster.seats[nth].address);
+fn a_write_through_one_node_is_read_through_another() {
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 3, &[]);
+    let at = |nth: usize| format!("--endpoints={}", cluster.nodes[nth].address);
 
     let revision = distkv(&["put", "fruit", "apple", &at(0)]).ok();
     assert!(revision.trim().parse::<u64>().unwrap() > 0, "{revision}");
@@ -30,14 +30,14 @@ fn what_is_put_at_one_node_is_got_at_another() {
 
 #[test]
 fn any_one_node_may_be_killed() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--election-timeout=0.4"]);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--election-timeout=0.4"]);
     put_round(&connect(&cluster.endpoints()).unwrap(), 0).unwrap();
 
     for victim in 0..3 {
         let round = victim + 1;
-        cluster.seats[victim].kill();
-        // One client is new, as in a process that starts now. It finds its way without the dead node.
+        cluster.nodes[victim].kill();
+        // A new client must work without the dead node.
         let endpoints = cluster.live_endpoints();
         eventually(TIMEOUT, &format!("reads and writes without node-{victim}"), || {
             let client = connect(&endpoints).map_err(|error| format!("{error:?}"))?;
@@ -46,18 +46,18 @@ fn any_one_node_may_be_killed() {
             check_round(&client, round)
         });
 
-        cluster.seats[victim].start();
+        cluster.nodes[victim].start();
         cluster.wait_settled();
     }
 }
 
 #[test]
-fn a_client_that_was_connected_before_goes_on() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &[]);
+fn an_existing_client_survives_a_failover() {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &[]);
     let client = connect(&cluster.endpoints()).unwrap();
     put_round(&client, 0).unwrap();
-    cluster.seats[1].kill();
+    cluster.nodes[1].kill();
     eventually(TIMEOUT, "reads and writes of a client that knew the dead node", || {
         put_round(&client, 1)?;
         check_round(&client, 1)
@@ -66,44 +66,44 @@ fn a_client_that_was_connected_before_goes_on() {
 
 #[test]
 fn a_longer_election_timeout_is_rolled_out_and_then_delays_failover() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1", "--election-timeout=0.4"]);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--election-timeout=0.4"]);
     let client = connect(&cluster.endpoints()).unwrap();
     for nth in 0..3 {
         eventually(TIMEOUT, "writes with mixed timeouts", || put_round(&client, nth));
-        cluster.seats[nth].ask_to_end("TERM");
-        cluster.seats[nth].set(&["--election-timeout=4", "--heartbeat-interval=0.1"]);
-        cluster.seats[nth].start();
+        cluster.nodes[nth].stop("TERM");
+        cluster.nodes[nth].set_flags(&["--election-timeout=4", "--heartbeat-interval=0.1"]);
+        cluster.nodes[nth].start();
         cluster.wait_settled();
         eventually(TIMEOUT, "reads with mixed timeouts", || check_round(&client, nth));
     }
     // The preferred leader, so that no leadership transfer is in flight.
     let leader = eventually(TIMEOUT, "the preferred leader to lead", || {
-        let members = cluster.seats[0].members()?;
-        let leader = cluster.seats.iter().position(|seat| {
-            members.iter().any(|member| member.id == seat.ready().node && member.leaders == 1)
-                && seat.led().is_ok_and(|led| !led.is_empty())
+        let members = cluster.nodes[0].members()?;
+        let leader = cluster.nodes.iter().position(|node| {
+            members.iter().any(|member| member.id == node.ready().node && member.leaders == 1)
+                && node.led_partitions().is_ok_and(|led| !led.is_empty())
         });
         leader.ok_or_else(|| format!("{members:?}"))
     });
     let before_last_append = Instant::now();
     eventually(TIMEOUT, "writes", || put_round(&client, 3));
-    cluster.seats[leader].kill();
+    cluster.nodes[leader].kill();
     eventually(TIMEOUT, "writes under a new leader", || put_round(&client, 4));
     assert!(before_last_append.elapsed() >= Duration::from_secs(4), "an election came early");
 }
 
 #[test]
 fn leadership_is_transferred_over_a_slow_network() {
-    let (stage, network) = (Stage::new(), Network::default());
-    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_network(&network));
-    let cluster = Cluster::found(seats.collect(), &["--partitions=1", "--election-timeout=4"]);
-    let client = patient(&cluster.endpoints());
+    let (env, network) = (TestEnv::new(), Network::default());
+    let nodes = env.nodes(3).map(|node| node.on_network(&network));
+    let cluster = Cluster::bootstrap(nodes.collect(), &["--partitions=1", "--election-timeout=4"]);
+    let client = cluster.client();
     network.delay(Duration::from_millis(160));
     // One of the two does not lead already.
-    for target in &cluster.seats[1..] {
-        client.transfer(PartitionId(0), target.node(), CallOptions::default()).wait().unwrap();
-        eventually(TIMEOUT, "the transfer", || match target.led()?.is_empty() {
+    for target in &cluster.nodes[1..] {
+        client.transfer(PartitionId(0), target.id(), CallOptions::default()).wait().unwrap();
+        eventually(TIMEOUT, "the transfer", || match target.led_partitions()?.is_empty() {
             true => Err(format!("{} does not lead", target.label)),
             false => Ok(()),
         });
@@ -132,9 +132,8 @@ fn check_round(client: &Client, round: usize) -> Result<(), String> {
         let value = entry.map(|entry| entry.value);
         // A round that failed half way and is tried again has written some keys already.
         let next = round.saturating_add(1).to_string();
-        let right = [round.to_string(), next];
-        if !value.as_ref().is_some_and(|value| right.iter().any(|right| right.as_bytes() == value))
-        {
+        let allowed = [round.to_string(), next];
+        if !value.as_ref().is_some_and(|value| allowed.iter().any(|it| it.as_bytes() == value)) {
             return Err(format!("{key} has {value:?} in round {round}"));
         }
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use cluster::{Cluster, Stage, binary, distkv, distkv_with, peak_memory};
+use cluster::{Cluster, TestEnv, binary, distkv, distkv_with, peak_memory};
 use serde_json::{Value, json};
 
 fn utf16(text: &str) -> Vec<u8> {
@@ -32,19 +32,19 @@ const FILES: [(&str, &str); 6] = [
 
 #[test]
 fn every_format_loads_from_stdin_and_resumes_from_a_file() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory"]);
-    let at = format!("--endpoints={}", cluster.endpoints());
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory"]);
+    let at = cluster.endpoints_flag();
     let run = |line: &[&str]| distkv(&[&[at.as_str(), "--timeout=30s"], line].concat());
     let clear = || ["a", "b", "c"].map(|key| run(&["delete", key]).ok());
-    let file = stage.path().join("input");
+    let file = env.path().join("input");
     let path = file.to_str().unwrap();
 
     for (template, last) in FILES {
         for encode in [|text: &str| text.as_bytes().to_vec(), utf16] {
             let complete = encode(&template.replace('@', last));
-            let ran = distkv_with(&["load", "-", "--timeout=30s", &at], complete.clone());
-            assert_eq!((ran.stdout.as_str(), ran.stderr.as_str()), ("loaded 3\n", ""));
+            let output = distkv_with(&["load", "-", "--timeout=30s", &at], complete.clone());
+            assert_eq!((output.stdout.as_str(), output.stderr.as_str()), ("loaded 3\n", ""));
             assert_eq!(run(&["scan"]).ok(), "a\t1\nb\t2\nc\t3\n");
             clear();
 
@@ -62,10 +62,10 @@ fn every_format_loads_from_stdin_and_resumes_from_a_file() {
 
 #[test]
 fn a_checkpoint_of_another_file_or_other_flags_is_refused() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory"]);
-    let at = format!("--endpoints={}", cluster.endpoints());
-    let file = stage.path().join("input.csv");
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory"]);
+    let at = cluster.endpoints_flag();
+    let file = env.path().join("input.csv");
     let load = ["load", file.to_str().unwrap(), "--resume", "--timeout=30s", &at];
     fs::write(&file, "a,1\nb,2\nbad\n").unwrap();
     distkv(&load).assert_refused("InvalidArgument", &["line=`3`"]);
@@ -81,9 +81,9 @@ fn a_checkpoint_of_another_file_or_other_flags_is_refused() {
 
 #[test]
 fn a_dump_escapes_what_load_would_strip() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory"]);
-    let at = format!("--endpoints={}", cluster.endpoints());
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory"]);
+    let at = cluster.endpoints_flag();
     distkv(&["put", "\u{feff}a", "1\r", "--timeout=30s", &at]).ok();
     let dump = distkv(&["dump", "--format=tsv", &at]).ok();
     assert_eq!(dump, "\\xef\\xbb\\xbfa\t1\\x0d\n");

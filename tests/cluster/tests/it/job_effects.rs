@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use cluster::{Cluster, Stage, eventually, is_expected, patient};
+use cluster::{Cluster, TestEnv, eventually, is_expected, retrying_client};
 use kvcore::api::{
     Bytes, CallOptions, Client, Job, JobOutcome, Kind, Transaction, TtlOptions, WorkerOptions,
 };
@@ -34,13 +34,13 @@ const DOWN: &str = "down";
 #[ignore = "long: make test-full"]
 fn each_job_increments_its_counter_once() {
     if let Ok(endpoints) = env::var(ENDPOINTS) {
-        consume(&patient(&endpoints));
+        consume(&retrying_client(&endpoints));
     }
     let jobs = env::var("JOBS").map_or(JOBS, |text| text.parse().expect("JOBS is a number"));
-    let stage = Stage::exclusive();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=8"]);
-    let (endpoints, begun) = (cluster.endpoints(), Instant::now());
-    let client = patient(&endpoints);
+    let env = TestEnv::exclusive();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
+    let (endpoints, started) = (cluster.endpoints(), Instant::now());
+    let client = retrying_client(&endpoints);
     for first in (0..jobs).step_by(BATCH) {
         let values = (first..jobs).take(BATCH).map(counter).collect();
         client.enqueue_many(QUEUE, values, Duration::ZERO, CallOptions::default()).wait().unwrap();
@@ -63,7 +63,7 @@ fn each_job_increments_its_counter_once() {
         }
         consumers[kill % CONSUMERS] = start();
         if kill % 3 == 0 {
-            let node = &mut cluster.seats[kill / 3 % 3];
+            let node = &mut cluster.nodes[kill / 3 % 3];
             node.kill();
             node.start();
         }
@@ -77,7 +77,7 @@ fn each_job_increments_its_counter_once() {
         assert_eq!(value, (nth..jobs).step_by(COUNTERS).count().to_string(), "counter {nth}");
     }
     assert_eq!(client.count("_queues/".into(), CallOptions::default()).wait().unwrap(), 0);
-    println!("{jobs} jobs gave {jobs} increments, and none is dead, in {:.1?}", begun.elapsed());
+    println!("{jobs} jobs gave {jobs} increments, and none is dead, in {:.1?}", started.elapsed());
 }
 
 /// The key that a job increments, which is also its value.

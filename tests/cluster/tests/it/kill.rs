@@ -1,52 +1,50 @@
-//! Nodes are killed at random moments of a mixed load, again and again, and nothing is lost.
+//! Repeated kills at random times during a mixed load lose no data.
 //!
-//! `make kill ROUNDS=200 SEED=n` runs it at length; with `POWER=1` each kill is a power failure, in which any
+//! `make kill ROUNDS=200 SEED=n` runs a longer version; with `POWER=1` each kill is a power failure, in which any
 //! part of what was not synced is lost.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Direct, Mix, MixPlan, Seat, Stage, eventually};
+use cluster::{Cluster, Direct, Mix, MixPlan, TestEnv, TestNode, ensure, eventually};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// How long the cluster may take to get on with it after a kill, on a machine with other things to do.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::env_number;
+
+/// The time allowed for recovery after a kill, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Acknowledged writes that each round waits for before it kills.
 const PROGRESS: u64 = 20;
-/// In every so-manieth round all nodes are killed at once.
-const ALL: u64 = 10;
-/// In every so-manieth round all keys are checked.
-const CHECK: u64 = 25;
+/// Rounds between kills of all nodes at once.
+const KILL_ALL_EVERY: u64 = 10;
+/// Rounds between checks of all keys.
+const CHECK_EVERY: u64 = 25;
 
-/// Rounds without `ROUNDS`.
-const FEW: u64 = 10;
+/// The default for `ROUNDS`.
+const DEFAULT_ROUNDS: u64 = 10;
 
 #[test]
 #[ignore = "long: make test-full"]
 fn random_kills_lose_nothing() {
-    let number = |name: &str| {
-        let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
-        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{name}={text} is no number")))
-    };
-    let rounds = number("ROUNDS").unwrap_or(FEW);
-    let seed = number("SEED").unwrap_or_else(rand::random);
-    let power = number("POWER").is_some_and(|power| power > 0);
-    println!("ROUNDS={rounds} SEED={seed} POWER={}", u8::from(power));
+    let rounds = env_number("ROUNDS").unwrap_or(DEFAULT_ROUNDS);
+    let seed = env_number("SEED").unwrap_or_else(rand::random);
+    let power_failures = env_number("POWER").is_some_and(|value| value > 0);
+    println!("ROUNDS={rounds} SEED={seed} POWER={}", u8::from(power_failures));
 
-    let stage = Stage::new();
-    let seat = |nth| {
-        let seat = stage.seat(&format!("node-{nth}"));
-        if power { seat.on_power() } else { seat }
+    let env = TestEnv::new();
+    let node = |nth| {
+        let node = env.node(&format!("node-{nth}"));
+        if power_failures { node.with_faulty_disk() } else { node }
     };
-    let mut cluster = Cluster::found((0..3).map(seat).collect(), &["--partitions=16"]);
-    let identities: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
+    let mut cluster = Cluster::bootstrap((0..3).map(node).collect(), &["--partitions=16"]);
+    let identities = cluster.identities();
     let mut mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("kill", seed));
     let mut rounds = Rounds {
-        begun: Instant::now(),
+        started: Instant::now(),
         random: SmallRng::seed_from_u64(seed),
         rounds,
-        power,
+        power_failures,
         done: 0,
         kills: 0,
         checked: 0,
@@ -55,16 +53,15 @@ fn random_kills_lose_nothing() {
     mix.stop();
     rounds.print(&mix);
     outcome.unwrap();
-    let now: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
-    assert_eq!(now, identities, "the same nodes of the same cluster");
+    assert_eq!(cluster.identities(), identities, "the same nodes of the same cluster");
 }
 
 struct Rounds {
-    begun: Instant,
+    started: Instant,
     random: SmallRng,
     rounds: u64,
-    /// Whether the power fails, or else the process alone ends.
-    power: bool,
+    /// Whether each kill is also a power failure.
+    power_failures: bool,
     done: u64,
     kills: u64,
     checked: usize,
@@ -73,76 +70,76 @@ struct Rounds {
 impl Rounds {
     fn run(&mut self, cluster: &mut Cluster, mix: &mut Mix) -> Result<(), String> {
         for round in 1..=self.rounds {
-            mix.wait_for_more(PROGRESS, PATIENCE);
-            self.pass_time(1000);
-            if round % ALL == 0 {
+            mix.wait_for_more(PROGRESS, TIMEOUT);
+            self.random_sleep(1000);
+            if round % KILL_ALL_EVERY == 0 {
                 self.kill_all(cluster);
             } else {
                 self.kill_one(cluster);
             }
             self.done = round;
-            if round % CHECK == 0 {
-                let nth = self.random.random_range(0..cluster.seats.len());
+            if round % CHECK_EVERY == 0 {
+                let nth = self.random.random_range(0..cluster.nodes.len());
                 self.check(cluster, mix, nth)?;
                 self.print(mix);
             }
-            mix.figures().verdict()?;
+            mix.stats().verdict()?;
         }
-        mix.wait_for_more(PROGRESS, PATIENCE);
+        mix.wait_for_more(PROGRESS, TIMEOUT);
         cluster.wait_settled();
         mix.stop();
-        (0..cluster.seats.len()).try_for_each(|nth| self.check(cluster, mix, nth))
+        (0..cluster.nodes.len()).try_for_each(|nth| self.check(cluster, mix, nth))
     }
 
     fn kill_all(&mut self, cluster: &mut Cluster) {
         cluster.kill_all();
-        cluster.seats.iter_mut().for_each(|seat| self.count(seat));
+        cluster.nodes.iter_mut().for_each(|node| self.after_kill(node));
         cluster.start_all();
     }
 
     /// Kills one node, and sometimes once more while it is starting.
     fn kill_one(&mut self, cluster: &mut Cluster) {
-        let nth = self.random.random_range(0..cluster.seats.len());
-        let victim = &mut cluster.seats[nth];
+        let nth = self.random.random_range(0..cluster.nodes.len());
+        let victim = &mut cluster.nodes[nth];
         victim.kill();
-        self.count(victim);
+        self.after_kill(victim);
         if self.random.random_bool(0.25) {
-            victim.begin();
-            if self.power {
-                eventually(PATIENCE, "it to begin", || {
-                    if victim.power().in_use() { Ok(()) } else { Err("it has not") }
+            victim.spawn();
+            if self.power_failures {
+                eventually(TIMEOUT, "the process to start", || {
+                    ensure(victim.disk().in_use(), "not started")
                 });
             }
-            self.pass_time(300);
+            self.random_sleep(300);
             victim.kill();
-            self.count(victim);
+            self.after_kill(victim);
         }
         victim.start();
     }
 
-    /// Counts a kill, and makes a power failure of it.
-    fn count(&mut self, seat: &mut Seat) {
+    /// Counts a kill, and tears the unsynced writes in power failure mode.
+    fn after_kill(&mut self, node: &mut TestNode) {
         self.kills += 1;
-        if self.power {
-            seat.tear(self.random.random());
+        if self.power_failures {
+            node.tear_writes(self.random.random());
         }
     }
 
-    /// A random moment: the one thing here that is not waited for.
-    fn pass_time(&mut self, most_ms: u64) {
-        thread::sleep(Duration::from_millis(self.random.random_range(0..most_ms)));
+    /// Sleeps to randomize the time of the next kill.
+    fn random_sleep(&mut self, max_ms: u64) {
+        thread::sleep(Duration::from_millis(self.random.random_range(0..max_ms)));
     }
 
     /// Reads every key from one of the nodes.
     fn check(&mut self, cluster: &Cluster, mix: &Mix, nth: usize) -> Result<(), String> {
-        self.checked = mix.check(&Direct::to(&cluster.seats[nth].address))?;
+        self.checked = mix.check(&Direct::to(&cluster.nodes[nth].address))?;
         Ok(())
     }
 
     fn print(&self, mix: &Mix) {
-        let seconds = self.begun.elapsed().as_secs();
+        let seconds = self.started.elapsed().as_secs();
         println!("rounds                 {} of {} in {seconds} s", self.done, self.rounds);
         println!("kills                  {}", self.kills);
-        println!("keys checked           {}\n{}\n", self.checked, mix.figures());
+        println!("keys checked           {}\n{}\n", self.checked, mix.stats());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Network, Stage, eventually, throughout};
+use cluster::{Cluster, Network, TestEnv, eventually, throughout};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -15,20 +15,20 @@ fn first_node_leads(cluster: &Cluster, partitions: usize) -> Result<(), String> 
 
 #[test]
 fn a_distant_node_leads_only_in_the_leader_zone() {
-    let (stage, network) = (Stage::new(), Network::default());
-    let seat = |zone| stage.seat(zone).on_network(&network);
-    let mut cluster = Cluster::found(vec![seat("far")], &["--zone=far"]);
+    let (env, network) = (TestEnv::new(), Network::default());
+    let node = |zone| env.node(zone).on_network(&network);
+    let mut cluster = Cluster::bootstrap(vec![node("far")], &["--zone=far"]);
     for name in ["a", "b"] {
-        cluster.add(seat(name), &[]);
+        cluster.add(node(name), &[]);
     }
-    cluster.wait_even(TIMEOUT);
-    let far = &cluster.seats[0];
-    network.delay_process(far.pid(), far.listens(), Duration::from_millis(30));
+    cluster.wait_balanced(TIMEOUT);
+    let far = &cluster.nodes[0];
+    network.delay_process(far.pid(), far.listen_address(), Duration::from_millis(30));
     eventually(TIMEOUT, "leaders to leave", || first_node_leads(&cluster, 0));
     throughout(Duration::from_secs(4), "leaders to stay away", || first_node_leads(&cluster, 0));
 
-    cluster.seats[2].ask_to_end("TERM");
-    cluster.seats[2].flags.push("--leader-zone=far".into());
-    cluster.seats[2].start();
+    cluster.nodes[2].stop("TERM");
+    cluster.nodes[2].flags.push("--leader-zone=far".into());
+    cluster.nodes[2].start();
     eventually(TIMEOUT, "leaders to move to their zone", || first_node_leads(&cluster, 8));
 }

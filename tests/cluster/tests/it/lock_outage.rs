@@ -2,32 +2,33 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, patient};
+use cluster::{Cluster, TestEnv};
 use kvcore::api::{CallOptions, Client, ClientOptions};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
 fn a_lock_does_not_wait_for_its_own_unanswered_request() {
-    let stage = Stage::new();
+    let env = TestEnv::new();
     // With two replicas, the entries of the one that keeps running survive an election.
-    let mut cluster = Cluster::of(&stage, 2, &["--partitions=1"]);
-    let other = patient(&cluster.endpoints());
+    let mut cluster = Cluster::of(&env, 2, &["--partitions=1"]);
+    let other = cluster.client();
     let options = ClientOptions { timeout: Duration::from_millis(500), ..ClientOptions::default() };
     let client = Client::connect(&cluster.endpoints(), options).wait().unwrap();
-    let patiently = CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() };
-    client.put("key".into(), "".into(), patiently).wait().unwrap();
-    let follower = cluster.seats.iter().position(|seat| seat.led().unwrap().is_empty()).unwrap();
+    let long_timeout = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
+    client.put("key".into(), "".into(), long_timeout).wait().unwrap();
+    let follower =
+        cluster.nodes.iter().position(|node| node.led_partitions().unwrap().is_empty()).unwrap();
 
-    cluster.seats[follower].pause();
-    let lock = client.lock("waiting".into(), HOUR, Some(PATIENCE));
-    let campaign = client.campaign("waiting".into(), "me".into(), HOUR, Some(PATIENCE));
+    cluster.nodes[follower].pause();
+    let lock = client.lock("waiting".into(), HOUR, Some(TIMEOUT));
+    let campaign = client.campaign("waiting".into(), "me".into(), HOUR, Some(TIMEOUT));
     let given_up = client.lock("given up".into(), HOUR, Some(Duration::from_secs(2)));
     assert!(given_up.wait().unwrap_err().kind().retryable());
-    cluster.seats[follower].wake();
+    cluster.nodes[follower].resume();
 
-    for waiting in [lock, campaign, other.lock("given up".into(), HOUR, Some(PATIENCE))] {
+    for waiting in [lock, campaign, other.lock("given up".into(), HOUR, Some(TIMEOUT))] {
         assert!(!waiting.wait().unwrap().is_lost());
     }
 }

@@ -1,13 +1,13 @@
 //! Empty arguments, globs and misspelt variables, and the key group rules of a partial restore.
 
-use cluster::Stage;
+use cluster::TestEnv;
 
 use crate::confirmation::Operator;
 
 #[test]
 fn an_empty_argument_does_not_mean_everything() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
     operator.quietly("distkv put a 1 && distkv queue put mail 1 && distkv user add ann");
     let state = "distkv count; distkv user list";
     let before = operator.quietly(state);
@@ -29,16 +29,19 @@ fn an_empty_argument_does_not_mean_everything() {
         "load ''",
         "restore '' --prefix a",
     ] {
-        let ran = operator.script(&format!("distkv {line}"));
-        assert!(matches!(ran.code, Some(1 | 2)) && ran.stderr.contains("error"), "{line}: {ran:?}");
+        let output = operator.script(&format!("distkv {line}"));
+        assert!(
+            matches!(output.code, Some(1 | 2)) && output.stderr.contains("error"),
+            "{line}: {output:?}"
+        );
     }
     assert_eq!(operator.quietly(state), before);
 }
 
 #[test]
 fn a_glob_in_a_prefix_gets_a_warning() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
     operator.quietly("distkv put logs/1 x && distkv put 'dns/*.org' x && distkv role add app");
     operator.quietly("distkv backup b");
     for (line, subject) in [
@@ -50,9 +53,12 @@ fn a_glob_in_a_prefix_gets_a_warning() {
         ("dump d --prefix 'logs/*'", "this prefix"),
         ("restore b --prefix 'logs/*'", "this prefix"),
     ] {
-        let ran = operator.script(&format!("distkv {line}"));
-        assert!(ran.stderr.contains(&format!("not a wildcard, so {subject}")), "{line}: {ran:?}");
-        ran.ok();
+        let output = operator.script(&format!("distkv {line}"));
+        assert!(
+            output.stderr.contains(&format!("not a wildcard, so {subject}")),
+            "{line}: {output:?}"
+        );
+        output.ok();
     }
     operator.quietly("distkv quota size 'logs/*' off && distkv quota size logs/ 1GiB");
     assert_eq!(operator.quietly("distkv scan --prefix 'dns/*'"), "dns/*.org\tx\n");
@@ -61,28 +67,28 @@ fn a_glob_in_a_prefix_gets_a_warning() {
 
 #[test]
 fn a_misspelt_variable_gets_a_warning_without_its_value() {
-    let stage = Stage::new();
-    let operator = Operator::new(&stage, "node", 1, &[]);
-    let ran = operator.script("export DISTKV_TOKN=secret; distkv count");
-    assert!(ran.stderr.contains("did you mean DISTKV_TOKEN?"), "{ran:?}");
-    assert!(!ran.stderr.contains("secret"), "{ran:?}");
-    assert_eq!(ran.ok(), "0\n");
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    let output = operator.script("export DISTKV_TOKN=secret; distkv count");
+    assert!(output.stderr.contains("did you mean DISTKV_TOKEN?"), "{output:?}");
+    assert!(!output.stderr.contains("secret"), "{output:?}");
+    assert_eq!(output.ok(), "0\n");
     operator.quietly("export DISTKV_VERSION=1 DISTKV_TOKN=; distkv count");
     operator.quietly("distkv lock job -- \"$PROGRAM\" count");
 
     // The missing file ends the node before it listens.
     let serve = "\"$PROGRAM\" serve --listen=127.0.0.1:0 --log-format=json --config=missing";
-    let ran = operator.script(&format!("DISTKV_DATADIR=d DISTKV_PEERS=p {serve}"));
+    let output = operator.script(&format!("DISTKV_DATADIR=d DISTKV_PEERS=p {serve}"));
     for words in ["did you mean DISTKV_DATA_DIR?", "DISTKV_PEERS is unknown"] {
-        let record = ran.stderr.lines().find(|line| line.contains(words));
-        assert!(record.is_some_and(|record| record.starts_with('{')), "{ran:?}");
+        let record = output.stderr.lines().find(|line| line.contains(words));
+        assert!(record.is_some_and(|record| record.starts_with('{')), "{output:?}");
     }
 }
 
 #[test]
 fn a_partial_restore_declares_the_rules_of_its_keys() {
-    let stage = Stage::new();
-    let [source, target] = ["source", "target"].map(|name| Operator::new(&stage, name, 1, &[]));
+    let env = TestEnv::new();
+    let [source, target] = ["source", "target"].map(|name| Operator::new(&env, name, 1, &[]));
     for prefix in ["app/user/", "app/empty/", "order/", "used/", "other/"] {
         source.quietly(&format!("distkv colocate {prefix} --segments=1"));
     }
@@ -110,10 +116,14 @@ fn a_partial_restore_declares_the_rules_of_its_keys() {
 
     // One prefix has keys, and the other a different rule.
     target.quietly("distkv put used/8/a 5 && distkv colocate other/ --segments=2");
-    let ran = restore("--prefix ''");
-    assert_eq!(ran.stderr.matches("without the backup's key group rule").count(), 2, "{ran:?}");
-    assert!(ran.stderr.contains("`used/`") && ran.stderr.contains("`other/`"), "{ran:?}");
-    ran.ok();
+    let output = restore("--prefix ''");
+    assert_eq!(
+        output.stderr.matches("without the backup's key group rule").count(),
+        2,
+        "{output:?}"
+    );
+    assert!(output.stderr.contains("`used/`") && output.stderr.contains("`other/`"), "{output:?}");
+    output.ok();
     assert_eq!(rules(), format!("{declared}other/\t2\n"));
     let all = "app/user/7/a\t1\norder/7/a\t2\nother/7/a\t4\nused/7/a\t3\nused/8/a\t5\n";
     assert_eq!(target.quietly("distkv scan"), all);

@@ -1,64 +1,57 @@
 //! Kills the participants of replica moves while nodes join, leave and drain. No data is lost, and every
 //! partition ends up fully replicated.
 //!
-//! `make moves ROUNDS=50 SEED=n` runs it at length.
+//! `make moves ROUNDS=50 SEED=n` runs a longer version.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::{
-    Cluster, Direct, Ledger, Load, Mix, MixPlan, Plan, Seat, Stage, eventually, patient,
-};
+use cluster::{Cluster, Direct, Mix, MixPlan, TestEnv, TestNode, WriteLog, ensure, eventually};
 use kvcore::api::MoveStatus;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-/// How long the cluster may take to get on with it, on a machine with other things to do.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// How soon it is to be at rest, whole and even again when the nodes are back.
-const EVEN: Duration = Duration::from_secs(60);
+use crate::support::{env_number, preload};
+
+/// Allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// The time allowed for rebalancing once the nodes are back.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slow enough that moves can be interrupted, with more to move than is in the logs.
 const FLAGS: [&str; 4] =
     ["--partitions=16", "--log-budget=64MiB", "--memory-limit=64MiB", "--snapshot-rate=8MiB"];
-const COPIES: usize = 3;
-const VALUE: usize = 16 << 10;
-/// Values that are there from the beginning: 48 MiB.
-const HELD: u64 = 3072;
-/// The most nodes at a time.
-const MOST: usize = 5;
+const REPLICAS: usize = 3;
+const VALUE_BYTES: usize = 16 << 10;
+/// Preloaded values: 48 MiB.
+const PRELOADED: u64 = 3072;
+const MAX_NODES: usize = 5;
 /// Acknowledged writes that each round waits for.
 const PROGRESS: u64 = 20;
-/// Rounds without `ROUNDS`.
-const FEW: u64 = 3;
-/// In so many rounds somebody of each role is killed.
-const MANY: u64 = 20;
-/// Who is killed.
+/// The default for `ROUNDS`.
+const DEFAULT_ROUNDS: u64 = 3;
+/// After this many rounds, each role must have been killed.
+const ALL_ROLES_ROUNDS: u64 = 20;
+/// The roles of the nodes to kill.
 const ROLES: [&str; 5] =
-    ["source", "target", "leader of the partition", "leader of metadata", "anybody"];
+    ["source", "target", "leader of the partition", "leader of metadata", "any node"];
 
 #[test]
 #[ignore = "long: make test-full"]
-fn kills_amid_moves_lose_nothing() {
-    let number = |name: &str| {
-        let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
-        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{name}={text} is no number")))
-    };
-    let rounds = number("ROUNDS").unwrap_or(FEW);
-    let seed = number("SEED").unwrap_or_else(rand::random);
+fn kills_during_moves_lose_nothing() {
+    let rounds = env_number("ROUNDS").unwrap_or(DEFAULT_ROUNDS);
+    let seed = env_number("SEED").unwrap_or_else(rand::random);
     println!("ROUNDS={rounds} SEED={seed}");
 
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &FLAGS);
-    let plan = Plan { writers: 16, value_bytes: VALUE, count: Some(HELD), ..Plan::endless("held") };
-    let held = Load::start(patient(&cluster.endpoints()), plan).join();
-    assert!(held.failed.is_empty(), "{:?}", held.failed);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &FLAGS);
+    let preloaded = preload(&cluster, PRELOADED, VALUE_BYTES);
     let mut mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("mix", seed));
     let mut rounds = Rounds {
-        stage: &stage,
-        begun: Instant::now(),
+        env: &env,
+        started: Instant::now(),
         random: SmallRng::seed_from_u64(seed),
         rounds,
         done: 0,
@@ -67,90 +60,95 @@ fn kills_amid_moves_lose_nothing() {
         longest: Duration::ZERO,
         checked: 0,
     };
-    let outcome = rounds.run(&mut cluster, &mut mix, &held);
+    let outcome = rounds.run(&mut cluster, &mut mix, &preloaded);
     mix.stop();
     rounds.print(&mix);
     outcome.unwrap();
-    assert!(rounds.amid() > 0, "nobody was killed while something moved");
+    assert!(rounds.kills_during_moves() > 0, "no node was killed during a move");
     let spared = ROLES.iter().find(|role| !rounds.kills.contains_key(*role));
-    assert!(rounds.done < MANY || spared.is_none(), "{spared:?} was never killed");
-    conclude(&mut cluster);
+    assert!(rounds.done < ALL_ROLES_ROUNDS || spared.is_none(), "{spared:?} was never killed");
+    verify(&mut cluster);
 }
 
-/// What a round does to the members.
+/// A round's membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// A node comes.
     Join(usize),
-    /// A node leaves.
     Leave(usize),
-    /// A node loses its directory, and comes back to its address as a new one.
+    /// A node is wiped and rejoins at the same address with a new id.
     Replace(usize),
 }
 
 struct Rounds<'a> {
-    stage: &'a Stage,
-    begun: Instant,
+    env: &'a TestEnv,
+    started: Instant,
     random: SmallRng,
     rounds: u64,
     done: u64,
     /// How often each kind of change was made.
     changes: BTreeMap<&'static str, u64>,
-    /// How often each role was killed while something moved, and how often nothing did any more.
+    /// Kills during moves by role, and attempts that came too late.
     kills: BTreeMap<&'static str, u64>,
-    /// The longest time from the last restart of a round until the cluster was even.
+    /// The longest time from the last restart of a round until the cluster was balanced.
     longest: Duration,
     checked: usize,
 }
 
 impl Rounds<'_> {
-    fn run(&mut self, cluster: &mut Cluster, mix: &mut Mix, held: &Ledger) -> Result<(), String> {
-        // Moves are short: where nobody was killed in the middle of one, a few rounds more will do.
-        while self.done < self.rounds || self.amid() == 0 && self.done < 2 * self.rounds + 10 {
-            mix.wait_for_more(PROGRESS, PATIENCE);
+    fn run(
+        &mut self,
+        cluster: &mut Cluster,
+        mix: &mut Mix,
+        preloaded: &WriteLog,
+    ) -> Result<(), String> {
+        // Moves are short, so run extra rounds if no kill has hit one.
+        while self.done < self.rounds
+            || self.kills_during_moves() == 0 && self.done < 2 * self.rounds + 10
+        {
+            mix.wait_for_more(PROGRESS, TIMEOUT);
             let change = self.begin(cluster);
             let mut killed = Vec::new();
             for _ in 0..self.random.random_range(1..=2) {
-                killed.extend(self.kill_amid_moves(cluster, change));
+                killed.extend(self.kill_during_move(cluster, change));
             }
             finish(cluster, change, &killed);
-            self.longest = self.longest.max(cluster.wait_even(EVEN));
-            self.check(cluster, mix, held)?;
+            self.longest = self.longest.max(cluster.wait_balanced(BALANCE_TIMEOUT));
+            self.check(cluster, mix, preloaded)?;
             self.done += 1;
             if self.done.is_multiple_of(10) {
                 self.print(mix);
             }
         }
-        mix.wait_for_more(PROGRESS, PATIENCE);
+        mix.wait_for_more(PROGRESS, TIMEOUT);
         mix.stop();
-        for nth in sitting(cluster) {
-            let node = Direct::to(&cluster.seats[nth].address);
-            held.check(&node)?;
+        for nth in running(cluster) {
+            let node = Direct::to(&cluster.nodes[nth].address);
+            preloaded.check(&node)?;
             self.checked = mix.check(&node)?;
         }
         Ok(())
     }
 
-    /// Begins to change who is a member.
+    /// Starts a random membership change.
     fn begin(&mut self, cluster: &mut Cluster) -> Change {
-        let sitting = sitting(cluster);
-        let one = *sitting.choose(&mut self.random).unwrap();
+        let running = running(cluster);
+        let one = *running.choose(&mut self.random).unwrap();
         let change = match self.random.random_range(0..5) {
             0 => Change::Replace(one),
-            _ if sitting.len() <= COPIES => Change::Join(empty(self.stage, cluster)),
-            _ if sitting.len() >= MOST => Change::Leave(one),
+            _ if running.len() <= REPLICAS => Change::Join(spare_node(self.env, cluster)),
+            _ if running.len() >= MAX_NODES => Change::Leave(one),
             1 | 2 => Change::Leave(one),
-            _ => Change::Join(empty(self.stage, cluster)),
+            _ => Change::Join(spare_node(self.env, cluster)),
         };
         if let Change::Replace(nth) = change {
-            cluster.seats[nth].kill();
-            fs::remove_dir_all(&cluster.seats[nth].data_dir).unwrap();
+            cluster.nodes[nth].kill();
+            fs::remove_dir_all(&cluster.nodes[nth].data_dir).unwrap();
         }
         let what = match change {
             Change::Join(nth) | Change::Replace(nth) => {
                 let join = format!("--join={}", cluster.live_endpoints());
-                cluster.seats[nth].set(&[&FLAGS[..], &[join.as_str()]].concat());
-                cluster.seats[nth].begin();
+                cluster.nodes[nth].set_flags(&[&FLAGS[..], &[join.as_str()]].concat());
+                cluster.nodes[nth].spawn();
                 if change == Change::Join(nth) { "joins" } else { "replacements" }
             }
             Change::Leave(nth) => {
@@ -162,53 +160,53 @@ impl Rounds<'_> {
         change
     }
 
-    /// Kills, as soon as something moves and a moment later, somebody who has a part in it, and starts him
-    /// again; which seat that was. If all is moved already, nobody.
-    fn kill_amid_moves(&mut self, cluster: &mut Cluster, change: Change) -> Option<usize> {
-        let mut rest = 0;
-        let moving = eventually(PATIENCE, "something to move, or all to be moved", || {
+    /// Kills and restarts a participant of a move in flight. Returns its index, or `None` if all moves are done.
+    fn kill_during_move(&mut self, cluster: &mut Cluster, change: Change) -> Option<usize> {
+        let mut idle_polls = 0;
+        let moving = eventually(TIMEOUT, "moves to start or finish", || {
             let ring = cluster.ring()?;
             let arrived = match change {
                 Change::Join(nth) | Change::Replace(nth) => {
-                    let address = &cluster.seats[nth].address;
+                    let address = &cluster.nodes[nth].address;
                     let node = ring.nodes.iter().find(|node| node.address == *address);
                     node.is_some_and(|node| node.replicas >= node.target && node.target > 0)
                 }
                 Change::Leave(nth) => {
-                    ring.nodes.iter().all(|node| node.address != cluster.seats[nth].address)
+                    ring.nodes.iter().all(|node| node.address != cluster.nodes[nth].address)
                 }
             };
-            // Between two moves there may be none for a moment, and an old member may be seen still.
-            rest = if ring.moves.is_empty() && arrived { rest + 1 } else { 0 };
+            // There may be a gap between two moves, and an old member may still be listed.
+            idle_polls = if ring.moves.is_empty() && arrived { idle_polls + 1 } else { 0 };
             let moving = !ring.moves.is_empty();
-            if moving || rest > 10 { Ok(moving) } else { Err(format!("{:?}", ring.nodes)) }
+            if moving || idle_polls > 10 { Ok(moving) } else { Err(format!("{:?}", ring.nodes)) }
         });
         if moving {
-            // A random moment: the one thing here that is not waited for.
+            // Randomize the time of the kill.
             thread::sleep(Duration::from_millis(self.random.random_range(0..1000)));
         }
         let ring = cluster.ring().ok()?;
         let Some(step) = ring.moves.choose(&mut self.random) else {
-            *self.kills.entry("nobody: all was moved").or_default() += 1;
+            *self.kills.entry("missed: no moves left").or_default() += 1;
             return None;
         };
         let (role, victim) = self.choose(cluster, step)?;
-        cluster.seats[victim].kill();
-        // The others know whether he was killed in the middle of it.
-        let amid = cluster.ring().is_ok_and(|ring| ring.moves.iter().any(|one| same(one, step)));
-        cluster.seats[victim].begin();
-        let role = if amid { role } else { "nobody: the move was over" };
+        cluster.nodes[victim].kill();
+        // Check with the other nodes whether the move was still in flight.
+        let in_flight =
+            cluster.ring().is_ok_and(|ring| ring.moves.iter().any(|one| same(one, step)));
+        cluster.nodes[victim].spawn();
+        let role = if in_flight { role } else { "missed: the move was over" };
         *self.kills.entry(role).or_default() += 1;
         Some(victim)
     }
 
-    /// Somebody with a part in a move, as a rule: of those who are there, one in the role that was killed least.
+    /// Picks a running node in the role that was killed least often.
     fn choose(&mut self, cluster: &Cluster, step: &MoveStatus) -> Option<(&'static str, usize)> {
         let ring = cluster.ring().ok()?;
         let at = |node: &Option<String>| {
             let load = ring.nodes.iter().find(|load| Some(&load.id) == node.as_ref())?;
-            let at = |seat: &Seat| seat.address == load.address;
-            sitting(cluster).into_iter().find(|nth| at(&cluster.seats[*nth]))
+            let at = |node: &TestNode| node.address == load.address;
+            running(cluster).into_iter().find(|nth| at(&cluster.nodes[*nth]))
         };
         let mut roles = ROLES;
         roles.shuffle(&mut self.random);
@@ -219,119 +217,118 @@ impl Rounds<'_> {
                 "target" => at(&step.to),
                 "leader of the partition" => leader(cluster, step.partition),
                 "leader of metadata" => at(&metadata_leader(cluster)),
-                _ => sitting(cluster).choose(&mut self.random).copied(),
+                _ => running(cluster).choose(&mut self.random).copied(),
             };
             Some((role, victim?))
         })
     }
 
     /// Reads every key from one of the nodes.
-    fn check(&mut self, cluster: &Cluster, mix: &Mix, held: &Ledger) -> Result<(), String> {
-        let nth = *sitting(cluster).choose(&mut self.random).unwrap();
-        let node = Direct::to(&cluster.seats[nth].address);
-        held.check(&node)?;
+    fn check(&mut self, cluster: &Cluster, mix: &Mix, preloaded: &WriteLog) -> Result<(), String> {
+        let nth = *running(cluster).choose(&mut self.random).unwrap();
+        let node = Direct::to(&cluster.nodes[nth].address);
+        preloaded.check(&node)?;
         self.checked = mix.check(&node)?;
         Ok(())
     }
 
-    /// How many were killed while something moved.
-    fn amid(&self) -> u64 {
-        let amid = self.kills.iter().filter(|(role, _)| !role.starts_with("nobody"));
-        amid.map(|(_, kills)| kills).sum()
+    fn kills_during_moves(&self) -> u64 {
+        let in_flight = self.kills.iter().filter(|(role, _)| !role.starts_with("missed"));
+        in_flight.map(|(_, kills)| kills).sum()
     }
 
     fn print(&self, mix: &Mix) {
-        let seconds = self.begun.elapsed().as_secs();
+        let seconds = self.started.elapsed().as_secs();
         println!("rounds                 {} of {} in {seconds} s", self.done, self.rounds);
         println!("changes                {:?}", self.changes);
-        println!("killed amid moves      {}: {:?}", self.amid(), self.kills);
-        println!("even again             within {:.1?} at worst", self.longest);
-        println!("keys checked           {}\n{}\n", HELD as usize + self.checked, mix.figures());
+        println!("kills during moves     {}: {:?}", self.kills_during_moves(), self.kills);
+        println!("rebalanced             within {:.1?} at worst", self.longest);
+        println!("keys checked           {}\n{}\n", PRELOADED as usize + self.checked, mix.stats());
     }
 }
 
-/// Whether that is the same move, further on perhaps.
+/// Whether both describe the same move, regardless of progress.
 fn same(one: &MoveStatus, other: &MoveStatus) -> bool {
     (one.partition, &one.from, &one.to) == (other.partition, &other.from, &other.to)
 }
 
-/// The seats with a process.
-fn sitting(cluster: &Cluster) -> Vec<usize> {
-    (0..cluster.seats.len()).filter(|nth| cluster.seats[*nth].is_taken()).collect()
+/// The indexes of the nodes that have a process.
+fn running(cluster: &Cluster) -> Vec<usize> {
+    (0..cluster.nodes.len()).filter(|nth| cluster.nodes[*nth].has_process()).collect()
 }
 
-/// A seat on which nobody sits.
-fn empty(stage: &Stage, cluster: &mut Cluster) -> usize {
-    let taken = sitting(cluster);
-    (0..cluster.seats.len()).find(|nth| !taken.contains(nth)).unwrap_or_else(|| {
-        let nth = cluster.seats.len();
-        cluster.seats.push(stage.seat(&format!("node-{nth}")));
+/// The index of a node without a process, added if necessary.
+fn spare_node(env: &TestEnv, cluster: &mut Cluster) -> usize {
+    let taken = running(cluster);
+    (0..cluster.nodes.len()).find(|nth| !taken.contains(nth)).unwrap_or_else(|| {
+        let nth = cluster.nodes.len();
+        cluster.nodes.push(env.node(&format!("node-{nth}")));
         nth
     })
 }
 
-/// Who says that it leads a partition.
+/// The node that reports leading a partition.
 fn leader(cluster: &Cluster, partition: u16) -> Option<usize> {
     let leads = |nth: &usize| {
-        let led = cluster.seats[*nth].led().unwrap_or_default();
+        let led = cluster.nodes[*nth].led_partitions().unwrap_or_default();
         led.iter().any(|one| one.0 == partition)
     };
-    sitting(cluster).into_iter().find(leads)
+    running(cluster).into_iter().find(leads)
 }
 
-/// The id of the node that is said to lead the metadata group.
+/// The id of the metadata leader, according to any node.
 fn metadata_leader(cluster: &Cluster) -> Option<String> {
-    cluster.live().find_map(|seat| seat.status().ok()?.metadata_leader)
+    cluster.live().find_map(|node| node.status().ok()?.metadata_leader)
 }
 
-/// Waits until everybody is where he should be: there, or gone.
+/// Waits until joining and restarted nodes are ready, and a leaving node has exited.
 #[track_caller]
 fn finish(cluster: &mut Cluster, change: Change, killed: &[usize]) {
     match change {
-        Change::Join(nth) | Change::Replace(nth) => drop(cluster.seats[nth].finish()),
+        Change::Join(nth) | Change::Replace(nth) => drop(cluster.nodes[nth].wait_ready()),
         Change::Leave(nth) => {
-            let exit = cluster.seats[nth].wait_exit(PATIENCE);
+            let exit = cluster.nodes[nth].wait_exit(TIMEOUT);
             // One that was killed may have been removed before it was started again.
             let refused = killed.contains(&nth) && exit.error().contains("removed");
             assert!(exit.status.code() == Some(0) || refused, "{exit:?}");
-            fs::remove_dir_all(&cluster.seats[nth].data_dir).unwrap();
+            fs::remove_dir_all(&cluster.nodes[nth].data_dir).unwrap();
         }
     }
     let mut others = killed.to_vec();
     others.sort_unstable();
     others.dedup();
-    others.retain(|nth| !matches!(change, Change::Join(one) | Change::Leave(one) | Change::Replace(one) if one == *nth));
+    let (Change::Join(changed) | Change::Leave(changed) | Change::Replace(changed)) = change;
+    others.retain(|nth| *nth != changed);
     for nth in others {
-        cluster.seats[nth].finish();
+        cluster.nodes[nth].wait_ready();
     }
 }
 
-/// Looks at what is left behind, in the groups and on the disks: every group is through with its changes, and
-/// there is each partition as often as it should be.
+/// Checks that no membership change is pending, and that the disks hold the right number of replicas.
 #[track_caller]
-fn conclude(cluster: &mut Cluster) {
-    eventually(PATIENCE, "every group to be through with its changes", || {
-        cluster.live().try_for_each(|seat| {
-            let status = seat.status()?;
+fn verify(cluster: &mut Cluster) {
+    eventually(TIMEOUT, "membership changes to finish", || {
+        cluster.live().try_for_each(|node| {
+            let status = node.status()?;
             let open = status.lagging + status.moves + status.leaderless;
-            match open + status.joint + status.learners {
-                0 => Ok(()),
-                _ => Err(format!("{}: {status:?}", seat.label)),
-            }
+            ensure(
+                open + status.joint + status.learners == 0,
+                format!("{}: {status:?}", node.label),
+            )
         })
     });
     let mut copies = BTreeMap::<String, usize>::new();
-    let sitting = sitting(cluster);
-    for nth in &sitting {
+    let running = running(cluster);
+    for nth in &running {
         let placed = cluster.load_of(*nth).unwrap().unwrap().replicas;
-        // What has left it goes from its disk a few seconds later, with much else.
-        let replicas = eventually(PATIENCE, "nothing else to be left on its disk", || {
+        // Moved replicas are deleted from disk a few seconds later.
+        let replicas = eventually(TIMEOUT, "old replicas to be deleted", || {
             let replicas = cluster.replicas_of(*nth);
             if replicas.len() == placed + 1 { Ok(replicas) } else { Err(format!("{replicas:?}")) }
         });
         replicas.into_keys().for_each(|group| *copies.entry(group).or_default() += 1);
     }
-    assert_eq!(copies.remove("metadata"), Some(sitting.len()), "everybody knows the map");
+    assert_eq!(copies.remove("metadata"), Some(running.len()), "all nodes have metadata");
     assert_eq!(copies.len(), 16, "{copies:?}");
-    assert!(copies.values().all(|copies| *copies == COPIES), "{copies:?}");
+    assert!(copies.values().all(|copies| *copies == REPLICAS), "{copies:?}");
 }

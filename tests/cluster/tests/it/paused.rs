@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, connect, eventually};
+use cluster::{Cluster, TestEnv, connect, ensure, eventually};
 use kvcore::api::{Bytes, CallOptions, Client, Consistency, Prefer};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS: usize = 32;
 
 fn key(number: usize) -> Bytes {
@@ -14,16 +14,15 @@ fn key(number: usize) -> Bytes {
 
 fn put_all(client: &Client, value: &'static str) {
     for number in 0..KEYS {
-        let options = CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() };
+        let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
         client.put(key(number), Bytes::from(value), options).wait().unwrap();
     }
 }
 
-/// What the client reads of every key.
 fn read_all(client: &Client, consistency: Consistency, prefer: Prefer) -> Vec<String> {
     let reads: Vec<_> = (0..KEYS)
         .map(|number| {
-            let timeout = Some(PATIENCE);
+            let timeout = Some(TIMEOUT);
             let options = CallOptions { timeout, consistency, prefer, ..CallOptions::default() };
             client.get(key(number), options)
         })
@@ -33,11 +32,11 @@ fn read_all(client: &Client, consistency: Consistency, prefer: Prefer) -> Vec<St
 }
 
 #[test]
-fn a_leader_that_was_paused_gives_no_old_answers() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=16"]);
-    // Who knows the leaders of before the pause, and asks them.
-    let knowing = connect(&cluster.endpoints()).unwrap();
+fn a_resumed_leader_serves_no_stale_reads() {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=16"]);
+    // This client keeps the routes from before the pause.
+    let reader = connect(&cluster.endpoints()).unwrap();
     let other = connect(&cluster.endpoints()).unwrap();
     put_all(&other, "before");
     let modes = [
@@ -46,26 +45,22 @@ fn a_leader_that_was_paused_gives_no_old_answers() {
         (Consistency::Linearizable, Prefer::Nearest),
     ];
     for round in 0..3 {
-        assert!(
-            read_all(&knowing, Consistency::Lease, Prefer::Leader).iter().all(|v| v != "after")
-        );
-        cluster.seats[round].pause();
-        // Others lead by then what it led.
+        assert!(read_all(&reader, Consistency::Lease, Prefer::Leader).iter().all(|v| v != "after"));
+        cluster.nodes[round].pause();
+        // These writes complete under new leaders.
         put_all(&other, "after");
-        cluster.seats[round].wake();
+        cluster.nodes[round].resume();
         for (consistency, prefer) in modes {
-            for value in read_all(&knowing, consistency, prefer) {
+            for value in read_all(&reader, consistency, prefer) {
                 assert_eq!(value, "after", "read {consistency:?} by {prefer:?} in round {round}");
             }
         }
         put_all(&other, "before");
-        eventually(PATIENCE, "all to be as before", || {
-            cluster.seats[round].status().and_then(|status| match status.leaderless {
-                0 => Ok(()),
-                leaderless => Err(format!("{leaderless} without a leader")),
-            })
+        eventually(TIMEOUT, "all partitions to have leaders", || {
+            let leaderless = cluster.nodes[round].status()?.leaderless;
+            ensure(leaderless == 0, format!("{leaderless} without a leader"))
         });
         cluster.wait_settled();
     }
-    assert!(cluster.seats.iter_mut().all(|seat| seat.is_running()));
+    assert!(cluster.nodes.iter_mut().all(|node| node.is_running()));
 }

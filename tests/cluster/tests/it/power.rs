@@ -3,147 +3,141 @@
 use std::thread;
 use std::time::Duration;
 
-use cluster::{Cluster, Direct, Load, Mix, MixPlan, Plan, Stage, eventually, patient};
-use kvcore::api::{Client, ClientOptions};
+use cluster::{Cluster, Direct, Load, Mix, MixPlan, Plan, TestEnv, TestNode, ensure, eventually};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// How long writes may take to go on after all nodes were killed and started again.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{check_on_each, env_number};
+
+/// The time allowed for writes to resume after a full restart.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn all_nodes_killed_in_the_middle_of_a_load_lose_nothing() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=16"]);
-    let identities: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
-    let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
-    let load = Load::start(client, Plan::endless("power"));
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=16"]);
+    let identities = cluster.identities();
+    let load = Load::start(cluster.default_client(), Plan::endless("power"));
 
     for _ in 0..2 {
-        load.wait_for_more(300, PATIENCE);
+        load.wait_for_more(300, TIMEOUT);
         cluster.kill_all();
         cluster.start_all();
     }
-    load.wait_for_more(300, PATIENCE);
-    let ledger = load.stop();
+    load.wait_for_more(300, TIMEOUT);
+    let write_log = load.stop();
 
-    let now: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
-    assert_eq!(now, identities, "the same nodes of the same cluster");
-    ledger.check(&patient(&cluster.endpoints())).unwrap();
-    // And each of them says so by itself.
-    for seat in &cluster.seats {
-        ledger.check(&Direct::to(&seat.address)).unwrap();
-    }
+    assert_eq!(cluster.identities(), identities, "the same nodes of the same cluster");
+    write_log.check(&cluster.client()).unwrap();
+    // Each node's own replicas have the data too.
+    check_on_each(&cluster.nodes, &write_log);
 }
 
 #[test]
 fn a_single_node_killed_in_the_middle_of_a_load_loses_nothing() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 1, &["--partitions=16"]);
-    let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
-    let load = Load::start(client, Plan::endless("power"));
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 1, &["--partitions=16"]);
+    let load = Load::start(cluster.default_client(), Plan::endless("power"));
     for _ in 0..3 {
-        load.wait_for_more(300, PATIENCE);
+        load.wait_for_more(300, TIMEOUT);
         cluster.kill_all();
         cluster.start_all();
     }
-    let ledger = load.stop();
-    ledger.check(&patient(&cluster.endpoints())).unwrap();
+    let write_log = load.stop();
+    write_log.check(&cluster.client()).unwrap();
 }
 
 #[test]
 #[ignore = "long: make test-full"]
 fn all_nodes_that_lose_power_in_the_middle_of_a_load_lose_nothing() {
-    let stage = Stage::new();
-    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
-    let mut cluster = Cluster::found(seats.collect(), &["--partitions=16"]);
-    let identities: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
+    let env = TestEnv::new();
+    let nodes = env.nodes(3).map(TestNode::with_faulty_disk);
+    let mut cluster = Cluster::bootstrap(nodes.collect(), &["--partitions=16"]);
+    let identities = cluster.identities();
     let mut mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("power", 3));
     for _ in 0..4 {
-        mix.wait_for_more(300, PATIENCE);
+        mix.wait_for_more(300, TIMEOUT);
         cluster.lose_power();
         cluster.start_all();
     }
-    mix.wait_for_more(300, PATIENCE);
+    mix.wait_for_more(300, TIMEOUT);
     println!("{}", mix.stop());
 
-    let now: Vec<_> = cluster.seats.iter().map(|seat| seat.ready().clone()).collect();
-    assert_eq!(now, identities, "the same nodes of the same cluster");
-    for seat in &cluster.seats {
-        mix.check(&Direct::to(&seat.address)).unwrap();
+    assert_eq!(cluster.identities(), identities, "the same nodes of the same cluster");
+    for node in &cluster.nodes {
+        mix.check(&Direct::to(&node.address)).unwrap();
     }
 }
 
-/// A single node has nobody who could make up for what it forgot.
+/// A single node has no peer that could repair lost writes.
 #[test]
 fn a_single_node_that_loses_power_in_the_middle_of_a_load_loses_nothing() {
-    let stage = Stage::new();
-    let seat = stage.seat("alone").on_power();
-    let mut cluster = Cluster::found(vec![seat], &["--partitions=16"]);
+    let env = TestEnv::new();
+    let node = env.node("alone").with_faulty_disk();
+    let mut cluster = Cluster::bootstrap(vec![node], &["--partitions=16"]);
     let mut mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("power", 1));
     for round in 0..8 {
-        mix.wait_for_more(200, PATIENCE);
+        mix.wait_for_more(200, TIMEOUT);
         match round % 4 {
-            // Ended in order first, or killed and started again: then there is also what the process
-            // before had written and not synced, and the next one read.
-            1 => assert_eq!(cluster.seats[0].ask_to_end("TERM").status.code(), Some(0)),
+            // Shut down cleanly first, or kill and restart, so that the new process has read unsynced writes of
+            // the old one.
+            1 => cluster.nodes[0].stop("TERM").assert_success(),
             2 => {
                 cluster.kill_all();
                 cluster.start_all();
-                mix.wait_for_more(20, PATIENCE);
+                mix.wait_for_more(20, TIMEOUT);
             }
             _ => {}
         }
-        cluster.seats[0].lose_power();
+        cluster.nodes[0].lose_power();
         cluster.start_all();
     }
-    mix.wait_for_more(200, PATIENCE);
+    mix.wait_for_more(200, TIMEOUT);
     println!("{}", mix.stop());
-    mix.check(&patient(&cluster.endpoints())).unwrap();
+    mix.check(&cluster.client()).unwrap();
 }
 
-/// A disk may have written some of what it was not asked to sync, in any order. `SEED=n` does the same again.
+/// A disk may persist unsynced writes in any order. `SEED=n` reproduces a run.
 #[test]
 #[ignore = "long: make test-full"]
 fn a_single_node_whose_writes_are_torn_by_a_power_failure_loses_nothing() {
-    let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok());
-    let seed: u64 = seed.unwrap_or_else(rand::random);
+    let seed = env_number("SEED").unwrap_or_else(rand::random);
     println!("SEED={seed}");
     let mut random = SmallRng::seed_from_u64(seed);
-    let stage = Stage::new();
-    let seat = stage.seat("alone").on_power();
-    let mut cluster = Cluster::found(vec![seat], &["--partitions=4"]);
+    let env = TestEnv::new();
+    let node = env.node("alone").with_faulty_disk();
+    let mut cluster = Cluster::bootstrap(vec![node], &["--partitions=4"]);
     let mut mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("torn", seed));
     for round in 0..12 {
-        mix.wait_for_more(50, PATIENCE);
-        let alone = &mut cluster.seats[0];
+        mix.wait_for_more(50, TIMEOUT);
+        let alone = &mut cluster.nodes[0];
         match round % 4 {
-            // What is written on the way down, and on the way up, is of interest as well.
-            1 => assert_eq!(alone.ask_to_end("TERM").status.code(), Some(0)),
+            // Also cover the writes during shutdown and startup.
+            1 => alone.stop("TERM").assert_success(),
             2 => {
-                alone.tear(random.random());
-                alone.begin();
-                eventually(PATIENCE, "it to begin", || {
-                    if alone.power().in_use() { Ok(()) } else { Err("it has not") }
+                alone.tear_writes(random.random());
+                alone.spawn();
+                eventually(TIMEOUT, "the process to start", || {
+                    ensure(alone.disk().in_use(), "not started")
                 });
                 thread::sleep(Duration::from_millis(random.random_range(0..100)));
             }
             _ => {}
         }
-        alone.tear(random.random());
+        alone.tear_writes(random.random());
         cluster.start_all();
     }
-    mix.wait_for_more(50, PATIENCE);
+    mix.wait_for_more(50, TIMEOUT);
     println!("{}", mix.stop());
-    mix.check(&patient(&cluster.endpoints())).unwrap();
+    mix.check(&cluster.client()).unwrap();
 }
 
 #[test]
-fn a_directory_that_the_node_made_is_there_after_a_power_failure() {
-    let stage = Stage::new();
-    let mut seat = stage.seat("alone").on_power();
-    std::fs::remove_dir(&seat.data_dir).unwrap();
-    let before = seat.start();
-    seat.lose_power();
-    assert_eq!(seat.start(), before, "it began as another node");
+fn a_new_data_directory_survives_a_power_failure() {
+    let env = TestEnv::new();
+    let mut node = env.node("alone").with_faulty_disk();
+    std::fs::remove_dir(&node.data_dir).unwrap();
+    let before = node.start();
+    node.lose_power();
+    assert_eq!(node.start(), before, "the identity changed");
 }

@@ -2,33 +2,35 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Ran, Running, Stage, eventually};
+use cluster::{Cluster, Output, Running, TestEnv, eventually};
 use serde_json::{Value, json};
+
+use crate::support::wait_for_exit;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn start(stage: &Stage) -> Cluster {
-    Cluster::of(stage, 1, &["--partitions=4"])
+fn start(env: &TestEnv) -> Cluster {
+    Cluster::of(env, 1, &["--partitions=4"])
 }
 
-fn begin(cluster: &Cluster, arguments: &[&str]) -> Running {
-    Running::begin(&[&["--timeout=30", "--endpoints", &cluster.endpoints()], arguments].concat())
+fn spawn(cluster: &Cluster, arguments: &[&str]) -> Running {
+    Running::spawn(&[&["--timeout=30", "--endpoints", &cluster.endpoints()], arguments].concat())
 }
 
-fn run(cluster: &Cluster, arguments: &[&str]) -> Ran {
-    begin(cluster, arguments).finish(Vec::new())
+fn run(cluster: &Cluster, arguments: &[&str]) -> Output {
+    spawn(cluster, arguments).wait()
 }
 
-fn queue(cluster: &Cluster, verb: &str, arguments: &[&str]) -> Ran {
-    run(cluster, &[&["queue", verb, "mail"], arguments].concat())
+fn queue(cluster: &Cluster, command: &str, arguments: &[&str]) -> Output {
+    run(cluster, &[&["queue", command, "mail"], arguments].concat())
 }
 
 fn put(cluster: &Cluster, value: &[u8]) -> String {
-    begin(cluster, &["queue", "put", "mail", "-"]).finish(value.to_vec()).ok().trim().to_owned()
+    spawn(cluster, &["queue", "put", "mail", "-"]).finish(value.to_vec()).ok().trim().to_owned()
 }
 
-fn parsed(ran: Ran) -> Value {
-    ran.ok().parse().unwrap()
+fn parsed(output: Output) -> Value {
+    output.ok().parse().unwrap()
 }
 
 fn counts(cluster: &Cluster) -> [u64; 4] {
@@ -37,7 +39,7 @@ fn counts(cluster: &Cluster) -> [u64; 4] {
 }
 
 fn work(cluster: &Cluster, arguments: &[&str], script: &str) -> Running {
-    begin(cluster, &[&["queue", "work", "mail"], arguments, &["--", "sh", "-c", script]].concat())
+    spawn(cluster, &[&["queue", "work", "mail"], arguments, &["--", "sh", "-c", script]].concat())
 }
 
 fn wait_for_counts(cluster: &Cluster, expected: [u64; 4]) {
@@ -47,18 +49,10 @@ fn wait_for_counts(cluster: &Cluster, expected: [u64; 4]) {
     });
 }
 
-fn wait_for_exit(pid: &str) {
-    let path = format!("/proc/{}/stat", pid.parse::<u32>().unwrap());
-    eventually(TIMEOUT, "a process to end", || match std::fs::read_to_string(&path) {
-        Ok(stat) if !stat.contains(") Z ") => Err(stat),
-        _ => Ok(()),
-    });
-}
-
 #[test]
 fn rules_are_declared_and_listed() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let colocate = |prefix| run(&cluster, &["colocate", prefix, "--segments=1"]);
     for _ in 0..2 {
         assert_eq!(colocate("user/").ok(), "declared\n");
@@ -78,8 +72,8 @@ fn rules_are_declared_and_listed() {
 
 #[test]
 fn the_exit_status_acknowledges_or_retries_the_job() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     // Larger than a pipe's buffer.
     let id = put(&cluster, &vec![0xff; 200_000]);
     assert_eq!(queue(&cluster, "run", &["--", "sh", "-c", "exit 42"]).code, Some(42));
@@ -101,8 +95,8 @@ fn the_exit_status_acknowledges_or_retries_the_job() {
 
 #[test]
 fn a_dead_job_is_listed_requeued_and_deleted() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let id = put(&cluster, b"a\n\xff");
     for (program, status) in [("./typo", 127), ("no-such-program", 127), ("/dev/null", 126)] {
         assert_eq!(queue(&cluster, "run", &["--max-attempts=1", "--", program]).code, Some(status));
@@ -128,12 +122,12 @@ fn a_dead_job_is_listed_requeued_and_deleted() {
 
 #[test]
 fn a_signal_or_a_lost_claim_ends_the_command() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let id = put(&cluster, b"started\n");
     let consume = |ttl| {
         let script = "cat; exec sleep 120";
-        let mut consumer = begin(
+        let mut consumer = spawn(
             &cluster,
             &["queue", "run", "mail", ttl, "--max-attempts=1", "--", "sh", "-c", script],
         );
@@ -142,18 +136,21 @@ fn a_signal_or_a_lost_claim_ends_the_command() {
     };
     let consumer = consume("--ttl=600");
     consumer.signal("TERM");
-    assert_eq!(consumer.finish(Vec::new()).code, Some(143));
+    assert_eq!(consumer.wait().code, Some(143));
     assert_eq!(counts(&cluster), [1, 0, 0, 0]);
     let consumer = consume("--ttl=5");
     queue(&cluster, "delete", &[&id]).ok();
-    let ran = consumer.finish(Vec::new());
-    assert!(ran.code == Some(1) && ran.stderr.contains("error: Conflict: the claim"), "{ran:?}");
+    let output = consumer.wait();
+    assert!(
+        output.code == Some(1) && output.stderr.contains("error: Conflict: the claim"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn the_jobs_of_a_dump_return_to_their_queue() {
-    let stages = [(); 3].map(|()| Stage::new());
-    let [source, empty, occupied] = stages.each_ref().map(start);
+    let envs = [(); 3].map(|()| TestEnv::new());
+    let [source, empty, occupied] = envs.each_ref().map(start);
     for value in ["dead", "first", "second"] {
         put(&source, value.as_bytes());
     }
@@ -161,7 +158,7 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
     queue(&source, "run", &["--max-attempts=1", "--", "false"]);
     let dump = run(&source, &["dump"]).ok();
     let load =
-        |cluster, text: &str| begin(cluster, &["load", "-", "--batch=1"]).finish(text.into());
+        |cluster, text: &str| spawn(cluster, &["load", "-", "--batch=1"]).finish(text.into());
 
     let loaded = load(&empty, &dump);
     assert_eq!((loaded.stdout.as_str(), loaded.stderr.as_str()), ("loaded 9\n", ""));
@@ -180,10 +177,10 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
 
 #[test]
 fn jobs_are_added_by_line_or_once_per_key() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let lines =
-        |text: String| begin(&cluster, &["queue", "put", "mail", "--lines"]).finish(text.into());
+        |text: String| spawn(&cluster, &["queue", "put", "mail", "--lines"]).finish(text.into());
     assert_eq!(lines(String::new()).ok(), "");
     assert_eq!(
         lines(format!("a\r\n\n b\\n\n{}last", "x\n".repeat(5001))).ok().lines().count(),
@@ -211,12 +208,12 @@ fn jobs_are_added_by_line_or_once_per_key() {
 
 #[test]
 fn the_worker_retries_and_reports_failures() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let id = put(&cluster, b"42");
     run(&cluster, &["queue", "put", "bills", "0"]).ok();
     assert_eq!(queue(&cluster, "work", &["--", "./typo"]).code, Some(127));
-    let broken = stage.path().join("broken").display().to_string();
+    let broken = env.path().join("broken").display().to_string();
     let create = "echo '#!/absent' >$0; chmod +x $0";
     assert!(
         std::process::Command::new("sh").args(["-c", create, &broken]).status().unwrap().success()
@@ -232,13 +229,16 @@ fn the_worker_retries_and_reports_failures() {
     assert_eq!(runs, ["bills 1", "mail 1", "mail 2"]);
     wait_for_counts(&cluster, [0, 0, 0, 1]);
     worker.signal("INT");
-    let ran = worker.finish(Vec::new());
+    let output = worker.wait();
     assert_eq!(
-        (ran.code, ran.stderr.matches("failed: the command").count()),
+        (output.code, output.stderr.matches("failed: the command").count()),
         (Some(0), 2),
-        "{ran:?}"
+        "{output:?}"
     );
-    assert!([&id, "status 42", "dead-letter"].iter().all(|it| ran.stderr.contains(it)), "{ran:?}");
+    assert!(
+        [&id, "status 42", "dead-letter"].iter().all(|it| output.stderr.contains(it)),
+        "{output:?}"
+    );
     assert!(!run(&cluster, &["queue", "list"]).ok().contains("bills"));
 
     queue(&cluster, "requeue", &[]).assert_usage_error("ID");
@@ -249,9 +249,9 @@ fn the_worker_retries_and_reports_failures() {
 
 #[test]
 fn a_stopping_worker_waits_for_commands_and_uses_no_attempts() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
-    let gate = stage.path().join("gate");
+    let env = TestEnv::new();
+    let cluster = start(&env);
+    let gate = env.path().join("gate");
     for last in ["true", "kill $$", "sleep 120"] {
         put(&cluster, last.as_bytes());
     }
@@ -268,14 +268,14 @@ fn a_stopping_worker_waits_for_commands_and_uses_no_attempts() {
     std::fs::write(gate, "").unwrap();
     wait_for_counts(&cluster, [2, 0, 1, 0]);
     worker.signal("INT");
-    assert_eq!(worker.finish(Vec::new()).code, Some(0));
+    assert_eq!(worker.wait().code, Some(0));
     assert_eq!(counts(&cluster), [3, 0, 0, 0]);
 }
 
 #[test]
 fn the_worker_leaves_no_command_running() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     put(&cluster, b"");
     let started = |flag, script| {
         let mut worker = work(&cluster, &["--max-attempts=1", flag], script);
@@ -287,7 +287,7 @@ fn the_worker_leaves_no_command_running() {
     let (worker, pid) = started("--stop-timeout=50ms", script);
     worker.signal("TERM");
     wait_for_exit(&pid);
-    assert_eq!((worker.finish(Vec::new()).code, counts(&cluster)), (Some(0), [1, 0, 0, 0]));
+    assert_eq!((worker.wait().code, counts(&cluster)), (Some(0), [1, 0, 0, 0]));
 
     for (flag, script, error) in [
         ("--time-limit=2", "sleep 120 & echo $!; wait", "time limit"),
@@ -297,7 +297,7 @@ fn the_worker_leaves_no_command_running() {
         wait_for_exit(&pid);
         wait_for_counts(&cluster, [0, 0, 0, 1]);
         worker.signal("TERM");
-        assert_eq!(worker.finish(Vec::new()).code, Some(0));
+        assert_eq!(worker.wait().code, Some(0));
         assert!(queue(&cluster, "dead", &["--errors"]).ok().contains(error));
         queue(&cluster, "requeue", &["--all"]).ok();
     }
@@ -306,7 +306,7 @@ fn the_worker_leaves_no_command_running() {
     run(&cluster, &["delete-prefix", "_queues/mail/"]).ok();
     wait_for_exit(&pid);
     worker.signal("TERM");
-    assert_eq!(worker.finish(Vec::new()).code, Some(0));
+    assert_eq!(worker.wait().code, Some(0));
 
     put(&cluster, b"");
     let (worker, pid) = started("--ttl=30", "echo $$; exec sleep 120");
@@ -316,30 +316,30 @@ fn the_worker_leaves_no_command_running() {
 
 #[test]
 fn queues_are_kept_by_a_flag_and_restored_one_at_a_time() {
-    let stage = Stage::new();
-    let cluster = start(&stage);
+    let env = TestEnv::new();
+    let cluster = start(&env);
     let values = ["first", "second", "third"];
-    begin(&cluster, &["queue", "put", "mail", "--lines"]).finish(values.join("\n").into()).ok();
+    spawn(&cluster, &["queue", "put", "mail", "--lines"]).finish(values.join("\n").into()).ok();
     run(&cluster, &["queue", "put", "mail2", "other"]).ok();
     run(&cluster, &["put", "_plain", ""]).ok();
     assert_eq!(run(&cluster, &["delete-prefix", "_", "--keep-jobs"]).ok(), "1\n");
-    let file = stage.path().join("backup").display().to_string();
+    let file = env.path().join("backup").display().to_string();
     run(&cluster, &["backup", &file]).ok();
     assert!(run(&cluster, &["delete-prefix", "_"]).stderr.contains("--keep-jobs"));
 
     let restore = |prefix| run(&cluster, &["restore", &file, "--json", "--prefix", prefix]);
     for prefix in ["", "_queues/", "_queues/mail"] {
-        let ran = restore(prefix);
+        let output = restore(prefix);
         assert!(
-            ran.stderr.contains("_queues/NAME/") && !ran.stderr.contains("RUN AGAIN"),
-            "{ran:?}"
+            output.stderr.contains("_queues/NAME/") && !output.stderr.contains("RUN AGAIN"),
+            "{output:?}"
         );
-        assert_eq!(parsed(ran)["skipped"], 8);
+        assert_eq!(parsed(output)["skipped"], 8);
     }
     for count in ["restored", "kept"] {
-        let ran = restore("_queues/mail/");
-        assert!(ran.stderr.contains("RUN AGAIN"), "{ran:?}");
-        assert_eq!(parsed(ran)[count], 6);
+        let output = restore("_queues/mail/");
+        assert!(output.stderr.contains("RUN AGAIN"), "{output:?}");
+        assert_eq!(parsed(output)[count], 6);
     }
     for value in values {
         assert_eq!(queue(&cluster, "run", &["--try", "--", "cat"]).ok(), value);

@@ -2,33 +2,34 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Load, Plan, Stage, connect, distkv, eventually, patient};
+use cluster::{Cluster, Load, Plan, TestEnv, connect, distkv, eventually};
 use kvcore::api::{CallOptions, Kind, Retune, Status};
 use kvcore::types::Token;
 
 const PARTITIONS: u16 = 16;
-const EVEN: Duration = Duration::from_secs(60);
-const PATIENCE: Duration = Duration::from_secs(60);
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 #[ignore = "long: make test-full"]
-fn who_has_the_only_copy_is_removed_by_force_alone_and_what_is_gone_is_told() {
-    let stage = Stage::new();
+fn removing_the_only_replica_needs_force_and_reports_the_loss() {
+    let env = TestEnv::new();
     let partitions = format!("--partitions={PARTITIONS}");
     let flags = [partitions.as_str(), "--replication-factor=1"];
-    let mut cluster = Cluster::of(&stage, 3, &flags);
-    cluster.wait_even(EVEN);
+    let mut cluster = Cluster::of(&env, 3, &flags);
+    cluster.wait_balanced(BALANCE_TIMEOUT);
     let plan = Plan { count: Some(400), ..Plan::endless("held") };
-    let held = Load::start(patient(&cluster.endpoints()), plan).join();
-    assert!(held.failed.is_empty(), "{:?}", held.failed);
-    let lost: Vec<u16> = cluster.seats[2].led().unwrap().into_iter().map(|lost| lost.0).collect();
+    let preloaded = Load::start(cluster.client(), plan).join();
+    assert!(preloaded.failed.is_empty(), "{:?}", preloaded.failed);
+    let lost: Vec<u16> =
+        cluster.nodes[2].led_partitions().unwrap().into_iter().map(|lost| lost.0).collect();
     assert!(lost.len() >= 4, "{lost:?}");
     let at = format!("--endpoints={}", cluster.live_endpoints());
-    assert!(distkv(&["status", &at]).ok().contains("without majority    0\n"));
+    assert!(distkv(&["status", &at]).ok().contains("without quorum      0\n"));
 
-    cluster.seats[2].kill();
-    eventually(PATIENCE, "it to be missed, and what it has", || {
-        match cluster.seats[0].status()? {
+    cluster.nodes[2].kill();
+    eventually(TIMEOUT, "its partitions to be reported stuck", || {
+        match cluster.nodes[0].status()? {
             Status { stuck, .. } if stuck == lost => Ok(()),
             status => Err(format!("{status:?}, not {lost:?}")),
         }
@@ -37,94 +38,86 @@ fn who_has_the_only_copy_is_removed_by_force_alone_and_what_is_gone_is_told() {
     assert_eq!(error.kind(), Kind::InvalidArgument);
     assert!(error.to_string().contains("only copy"), "{error}");
     cluster.remove(2, true).unwrap();
-    eventually(PATIENCE, "it to be no member", || match cluster.load_of(2)? {
-        None => Ok(()),
-        Some(node) => Err(format!("{node:?}")),
-    });
+    cluster.wait_for_state(2, None, TIMEOUT);
 
-    // What others hold is there, and of the rest nobody can say anything.
+    // The surviving partitions work, and reads of the lost ones fail.
     let client = connect(&cluster.live_endpoints()).unwrap();
-    let (gone, there): (Vec<&String>, Vec<&String>) = held
+    let (gone, surviving): (Vec<&String>, Vec<&String>) = preloaded
         .acknowledged
         .iter()
         .partition(|key| lost.contains(&Token::of(key.as_bytes()).partition(PARTITIONS).0));
-    assert!(!there.is_empty() && !gone.is_empty(), "{} of {}", gone.len(), held.acknowledged.len());
+    assert!(
+        !surviving.is_empty() && !gone.is_empty(),
+        "{} of {}",
+        gone.len(),
+        preloaded.acknowledged.len()
+    );
     let get = |key: &&String, options| client.get((*key).clone().into(), options);
     let short = CallOptions { timeout: Some(Duration::from_secs(1)), ..CallOptions::default() };
     let gets: Vec<_> = gone.iter().map(|key| get(key, short.clone())).collect();
     for (key, get) in gone.iter().zip(gets) {
         let error = get.wait().unwrap_err();
-        // The last attempt may run out of time before it is told.
-        let nobody_knows = matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
-        assert!(nobody_knows, "{key}: {error:?}");
+        // The last attempt may time out before it gets the error.
+        let unavailable = matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
+        assert!(unavailable, "{key}: {error:?}");
     }
-    for key in there {
+    for key in surviving {
         let entry = get(&key, CallOptions::default()).wait().unwrap();
-        assert!(entry.is_some(), "{key} is gone without a word");
+        assert!(entry.is_some(), "{key} was silently lost");
         client.put(key.clone().into(), "again".into(), CallOptions::default()).wait().unwrap();
     }
     client.close();
-    for seat in cluster.live() {
-        let status = seat.status().unwrap();
-        assert_eq!(status.stuck, lost, "{}", seat.label);
+    for node in cluster.live() {
+        let status = node.status().unwrap();
+        assert_eq!(status.stuck, lost, "{}", node.label);
     }
     let numbers: Vec<_> = lost.iter().map(u16::to_string).collect();
-    let line = format!("without majority    {}: partitions {}\n", lost.len(), numbers.join(", "));
+    let line = format!("without quorum      {}: partitions {}\n", lost.len(), numbers.join(", "));
     let at = format!("--endpoints={}", cluster.live_endpoints());
-    let told = distkv(&["status", &at]).ok();
-    assert!(told.contains(&line), "{told}");
-    // And it does not bring them back.
-    cluster.seats[2].refuse().assert_refused("InvalidArgument", &["removed"]);
+    let output = distkv(&["status", &at]).ok();
+    assert!(output.contains(&line), "{output}");
+    // The removed node cannot bring them back.
+    cluster.nodes[2].fail_to_start().assert_refused("InvalidArgument", &["removed"]);
 }
 
-/// Whoever is needed while another one is down does not leave before that is removed, and nothing comes of asking.
+/// Checks that a needed node's leave request is rejected, without effect, until the dead node is removed.
 #[track_caller]
-fn leaves_after_the_dead(cluster: &mut Cluster, leaver: usize, dead: usize) {
+fn assert_leave_needs_removal(cluster: &mut Cluster, leaver: usize, dead: usize) {
     let error = cluster.leave(leaver).unwrap_err();
     assert_eq!(error.kind(), Kind::InvalidArgument);
-    let (told, down) = (error.to_string(), cluster.seats[dead].ready().node.clone());
-    assert!(told.contains(&down), "{told}");
+    let (output, down) = (error.to_string(), cluster.nodes[dead].ready().node.clone());
+    assert!(output.contains(&down), "{output}");
     assert_eq!(cluster.load_of(leaver).unwrap().unwrap().state, "up");
     cluster.tune(Retune { moves_per_node: Some(4), ..Retune::default() });
 
     cluster.remove(dead, false).unwrap();
     cluster.leave(leaver).unwrap();
-    let exit = cluster.seats[leaver].wait_exit(PATIENCE);
-    assert_eq!(exit.status.code(), Some(0), "{exit:?}");
-    cluster.wait_even(EVEN);
+    cluster.nodes[leaver].wait_exit(TIMEOUT).assert_success();
+    cluster.wait_balanced(BALANCE_TIMEOUT);
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn of_three_nodes_with_one_down_none_leaves_before_that_is_removed() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=4"]);
-    let held = Load::start(
-        patient(&cluster.endpoints()),
-        Plan { count: Some(100), ..Plan::endless("held") },
-    )
-    .join();
-    cluster.seats[2].kill();
-    eventually(PATIENCE, "it to be missed", || match cluster.load_of(2)? {
-        Some(node) if node.state == "down" => Ok(()),
-        node => Err(format!("{node:?}")),
-    });
-    leaves_after_the_dead(&mut cluster, 0, 2);
-    held.check(&patient(&cluster.live_endpoints())).unwrap();
+fn leaving_a_three_node_cluster_needs_the_down_node_removed() {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=4"]);
+    let plan = Plan { count: Some(100), ..Plan::endless("held") };
+    let preloaded = Load::start(cluster.client(), plan).join();
+    cluster.nodes[2].kill();
+    cluster.wait_for_state(2, Some("down"), TIMEOUT);
+    assert_leave_needs_removal(&mut cluster, 0, 2);
+    preloaded.check(&cluster.live_client()).unwrap();
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn who_holds_what_nobody_else_can_take_leaves_when_the_dead_is_removed() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 4, &["--partitions=4"]);
-    cluster.wait_even(EVEN);
+fn leaving_without_a_move_target_needs_the_dead_node_removed() {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 4, &["--partitions=4"]);
+    cluster.wait_balanced(BALANCE_TIMEOUT);
     cluster.tune(Retune { dead_node_timeout_ms: Some(1000), ..Retune::default() });
-    cluster.seats[3].kill();
-    eventually(PATIENCE, "it to be given up", || match cluster.load_of(3)? {
-        Some(node) if node.state == "dead" => Ok(()),
-        node => Err(format!("{node:?}")),
-    });
-    cluster.wait_even(EVEN);
-    leaves_after_the_dead(&mut cluster, 0, 3);
+    cluster.nodes[3].kill();
+    cluster.wait_for_state(3, Some("dead"), TIMEOUT);
+    cluster.wait_balanced(BALANCE_TIMEOUT);
+    assert_leave_needs_removal(&mut cluster, 0, 3);
 }

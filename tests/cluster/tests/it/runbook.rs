@@ -45,29 +45,31 @@ fn every_section_with_commands_is_known() {
 pub fn follow(section: Section, cluster: &mut Cluster, backups: &Path) -> String {
     let (mut printed, mut starting) = (String::new(), Vec::<usize>::new());
     for line in &sections()[section as usize].1 {
-        let (command, node) = line.split_once("# node ").unwrap_or((line, "1"));
-        let node = node.parse::<usize>().unwrap() - 1;
+        let (command, nth) = line.split_once("# node ").unwrap_or((line, "1"));
+        let nth = nth.parse::<usize>().unwrap() - 1;
         let mut command = command
             .trim()
             .replace("/backups", backups.to_str().unwrap())
-            .replace("/var/lib/distkv", cluster.seats[node].data_dir.to_str().unwrap());
-        for (number, seat) in (1..).zip(&cluster.seats) {
-            command = command.replace(&format!("10.0.0.{number}:7400"), &seat.address);
+            .replace("/var/lib/distkv", cluster.nodes[nth].data_dir.to_str().unwrap());
+        for (number, node) in (1..).zip(&cluster.nodes) {
+            command = command.replace(&format!("10.0.0.{number}:7400"), &node.address);
         }
-        let seat = &mut cluster.seats[node];
+        let node = &mut cluster.nodes[nth];
         if command.starts_with("distkv serve") {
             let usual = format!(
                 "distkv serve --listen {} --data-dir {}",
-                seat.address,
-                seat.data_dir.display()
+                node.address,
+                node.data_dir.display()
             );
-            seat.set(&Vec::from_iter(command.strip_prefix(&usual).unwrap().split_whitespace()));
-            seat.begin();
-            starting.push(node);
+            node.set_flags(&Vec::from_iter(
+                command.strip_prefix(&usual).unwrap().split_whitespace(),
+            ));
+            node.spawn();
+            starting.push(nth);
         } else if command == "systemctl stop distkv" {
-            seat.ask_to_end("TERM");
+            node.stop("TERM");
         } else {
-            starting.drain(..).for_each(|node| drop(cluster.seats[node].finish()));
+            starting.drain(..).for_each(|nth| drop(cluster.nodes[nth].wait_ready()));
             let script = format!("distkv() {{ timeout 120 \"$PROGRAM\" \"$@\"; }}; {command}");
             let mut bash = Command::new("bash");
             bash.args(["-o", "pipefail", "-c", &script])

@@ -5,7 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cluster::{
-    Application, Cluster, Mix, MixPlan, Stage, distkv, eventually, partition_keys, patient,
+    Application, Cluster, Mix, MixPlan, TestEnv, distkv, ensure, eventually, partition_keys,
+    retrying_client,
 };
 use kvcore::api::{CallOptions, Rescale};
 use serde_json::Value;
@@ -15,65 +16,64 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 #[test]
 #[ignore = "long: make test-full"]
 fn a_default_cluster_grows_to_twelve_nodes_and_shrinks_to_three_under_load() {
-    let stage = Stage::exclusive();
-    let mut cluster = Cluster::of(&stage, 1, &[]);
+    let env = TestEnv::exclusive();
+    let mut cluster = Cluster::of(&env, 1, &[]);
     let application = Application::start(&cluster.endpoints());
     let plan = MixPlan { writers: 2, ..MixPlan::seeded("mix", 1) };
     let mut mix = Mix::start(&cluster.endpoints(), plan);
     for (nodes, partitions) in [(3, 8), (12, 32)] {
-        let begun = Instant::now();
-        while cluster.seats.len() < nodes {
-            cluster.add(stage.seat(&format!("node-{}", cluster.seats.len())), &[]);
+        let started = Instant::now();
+        while cluster.nodes.len() < nodes {
+            cluster.add(env.node(&format!("node-{}", cluster.nodes.len())), &[]);
         }
         eventually(TIMEOUT, "the splits to finish", || {
             thread::sleep(Duration::from_millis(200));
             let status = cluster.scaling();
             let done = status.partitions.len() == partitions && status.splits.is_empty();
-            if done { Ok(()) } else { Err(format!("{:?}", status.splits)) }
+            ensure(done, format!("{:?}", status.splits))
         });
-        cluster.wait_even(TIMEOUT);
+        cluster.wait_balanced(TIMEOUT);
         application.wait_for_progress(TIMEOUT);
-        println!("{nodes} nodes and {partitions} partitions after {:.1?}", begun.elapsed());
+        println!("{nodes} nodes and {partitions} partitions after {:.1?}", started.elapsed());
     }
     let ring = eventually(TIMEOUT, "every node to lead", || {
         let ring = cluster.ring()?;
         let all = ring.moves.is_empty() && ring.nodes.iter().all(|node| node.leaders > 0);
         if all { Ok(ring) } else { Err(format!("{ring:?}")) }
     });
-    let held = Vec::from_iter(ring.nodes.iter().map(|node| (node.leaders, node.replicas)));
-    println!("leaders and replicas of each node: {held:?}");
-    assert!(held.iter().all(|(_, replicas)| *replicas as f64 <= 1.25 * 32.0 * 3.0 / 12.0));
+    let counts = Vec::from_iter(ring.nodes.iter().map(|node| (node.leaders, node.replicas)));
+    println!("leaders and replicas of each node: {counts:?}");
+    assert!(counts.iter().all(|(_, replicas)| *replicas as f64 <= 1.25 * 32.0 * 3.0 / 12.0));
 
-    // The founder, which is the clients' only endpoint, leaves too.
-    let begun = Instant::now();
-    (0..9).for_each(|seat| cluster.leave(seat).unwrap());
-    for seat in &mut cluster.seats[..9] {
-        assert_eq!(seat.wait_exit(TIMEOUT).status.code(), Some(0));
+    // The first node, which is the clients' only endpoint, leaves too.
+    let started = Instant::now();
+    (0..9).for_each(|node| cluster.leave(node).unwrap());
+    for node in &mut cluster.nodes[..9] {
+        node.wait_exit(TIMEOUT).assert_success();
     }
-    cluster.wait_even(TIMEOUT);
-    println!("3 nodes after {:.1?}", begun.elapsed());
+    cluster.wait_balanced(TIMEOUT);
+    println!("3 nodes after {:.1?}", started.elapsed());
     application.wait_for_progress(TIMEOUT);
-    let (report, figures) = (application.report(), mix.stop());
-    println!("{figures}\n{:?}", report.rounds);
-    assert!(report.failed.is_empty() && figures.errors.is_empty(), "{:?}", report.failed);
-    mix.check(&patient(&cluster.live_endpoints())).unwrap();
+    let (report, stats) = (application.report(), mix.stop());
+    println!("{stats}\n{:?}", report.rounds);
+    assert!(report.failed.is_empty() && stats.errors.is_empty(), "{:?}", report.failed);
+    mix.check(&cluster.live_client()).unwrap();
 }
 
 #[test]
 #[ignore = "long: make test-full"]
 fn two_hot_partitions_are_named_and_get_separate_leaders() {
-    let stage = Stage::exclusive();
-    let cluster = Cluster::of(&stage, 3, &["--partitions=8"]);
-    cluster.wait_even(TIMEOUT);
+    let env = TestEnv::exclusive();
+    let cluster = Cluster::of(&env, 3, &["--partitions=8"]);
+    cluster.wait_balanced(TIMEOUT);
     let hot = Vec::from_iter(
-        cluster.seats[0].led().unwrap().into_iter().take(2).map(|it| usize::from(it.0)),
+        cluster.nodes[0].led_partitions().unwrap().into_iter().take(2).map(|it| usize::from(it.0)),
     );
-    let (client, keys, done) =
-        (patient(&cluster.endpoints()), partition_keys(8), AtomicBool::new(false));
-    let begun = Instant::now();
+    let (client, keys, done) = (cluster.client(), partition_keys(8), AtomicBool::new(false));
+    let started = Instant::now();
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !done.load(Ordering::Relaxed) && begun.elapsed() < 2 * TIMEOUT {
+            while !done.load(Ordering::Relaxed) && started.elapsed() < 2 * TIMEOUT {
                 let get = |turn: usize| {
                     client.get(keys[hot[turn % 2]].clone().into(), CallOptions::default())
                 };
@@ -91,7 +91,7 @@ fn two_hot_partitions_are_named_and_get_separate_leaders() {
             let ring = distkv(&["ring", "--endpoints", &cluster.endpoints()]).ok();
             let named =
                 hot.iter().all(|partition| ring.contains(&format!("partition {partition} is hot")));
-            if apart && named { Ok(()) } else { Err(format!("{first:?}, {second:?}")) }
+            ensure(apart && named, format!("{first:?}, {second:?}"))
         });
         done.store(true, Ordering::Relaxed);
     });
@@ -99,8 +99,8 @@ fn two_hot_partitions_are_named_and_get_separate_leaders() {
 
 #[test]
 fn commands_preview_hold_and_show_splits() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2"]);
     let connection = format!("--endpoints={} --timeout=30s", cluster.endpoints());
     let run = |line: &str| distkv(&Vec::from_iter(line.split(' ').chain(connection.split(' '))));
     let json = |line: &str| serde_json::from_str::<Value>(&run(line).ok()).unwrap();
@@ -130,20 +130,20 @@ fn commands_preview_hold_and_show_splits() {
 }
 
 #[test]
-fn a_rescale_does_not_wait_for_a_silent_member() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=auto"]);
-    cluster.wait_even(TIMEOUT);
-    let client = patient(&cluster.seats[0].address);
-    cluster.seats[2].pause();
+fn a_rescale_does_not_wait_for_an_unresponsive_member() {
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=auto"]);
+    cluster.wait_balanced(TIMEOUT);
+    let client = retrying_client(&cluster.nodes[0].address);
+    cluster.nodes[2].pause();
     let mut unchanged = Rescale::default();
     unchanged.replication_factor = Some(3);
     // Shorter than a dial. Dials fail at once during their backoff, so the calls must succeed for longer than that.
     let options =
         || CallOptions { timeout: Some(Duration::from_millis(900)), ..CallOptions::default() };
     eventually(TIMEOUT, "calls to succeed for 4 s", || {
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(4) {
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_secs(4) {
             client.rescale(unchanged, options()).wait()?;
             thread::sleep(Duration::from_millis(50));
         }

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{Cluster, Load, Plan, Seat, Stage, eventually, patient};
+use cluster::{Cluster, Load, Plan, TestEnv, TestNode, ensure, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const MIB: u64 = 1 << 20;
-/// The least that a log can be given.
+/// The minimum log budget.
 const BUDGET: u64 = 64 * MIB;
 /// Slow enough that a snapshot can be interrupted.
 const FLAGS: [&str; 4] =
@@ -17,101 +17,95 @@ const FLAGS: [&str; 4] =
 
 /// Three nodes, of which the last is down and has missed more than the others still have in their logs.
 #[track_caller]
-fn lagging(stage: &Stage, prefix: &str) -> (Cluster, Load) {
-    let mut cluster = Cluster::of(stage, 3, &FLAGS);
+fn lagging(env: &TestEnv, prefix: &str) -> (Cluster, Load) {
+    let mut cluster = Cluster::of(env, 3, &FLAGS);
     let plan = Plan { writers: 2, value_bytes: 64 << 10, ..Plan::endless(prefix) };
-    let load = Load::start(patient(&cluster.endpoints()), plan);
-    load.wait_for_more(100, PATIENCE);
-    cluster.seats[2].kill();
+    let load = Load::start(cluster.client(), plan);
+    load.wait_for_more(100, TIMEOUT);
+    cluster.nodes[2].kill();
     // Twice the budget.
-    load.wait_for_more((2 * BUDGET / (64 << 10)) as usize, PATIENCE);
+    load.wait_for_more((2 * BUDGET / (64 << 10)) as usize, TIMEOUT);
     (cluster, load)
 }
 
-/// The names of the snapshots that are arriving at a node.
-fn arriving(seat: &Seat) -> Vec<String> {
-    let names = fs::read_dir(seat.data_dir.join("snapshots")).into_iter().flatten();
+/// The names of a node's incoming snapshots.
+fn incoming(node: &TestNode) -> Vec<String> {
+    let names = fs::read_dir(node.data_dir.join("snapshots")).into_iter().flatten();
     names.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
 }
 
-/// The bytes of the files in a directory; what is being removed has none.
+/// The total size of the files in a directory, ignoring those being deleted.
 fn bytes(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
     files.map(|file| file.metadata().map_or(0, |metadata| metadata.len())).sum()
 }
 
-/// Checks that the last of the three has everything: one of the others goes.
+/// Checks that the third node has all data, by killing one of the others.
 #[track_caller]
-fn conclude(mut cluster: Cluster, load: Load) {
-    eventually(PATIENCE, "the third to be whole", || cluster.seats[2].whole());
-    cluster.seats[0].kill();
-    load.wait_for_more(200, PATIENCE);
-    let ledger = load.stop();
-    ledger.check(&patient(&cluster.live_endpoints())).unwrap();
+fn verify(mut cluster: Cluster, load: Load) {
+    eventually(TIMEOUT, "the third to catch up", || cluster.nodes[2].caught_up());
+    cluster.nodes[0].kill();
+    load.wait_for_more(200, TIMEOUT);
+    let write_log = load.stop();
+    write_log.check(&cluster.live_client()).unwrap();
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn who_missed_more_than_a_log_keeps_catches_up_by_snapshots_while_the_load_goes_on() {
-    let stage = Stage::new();
-    let (mut cluster, load) = lagging(&stage, "missed");
-    for seat in &cluster.seats[..2] {
-        let log = bytes(&seat.data_dir.join("log"));
-        println!("{}: the log takes {} MiB", seat.label, log / MIB);
+fn a_lagging_node_catches_up_from_snapshots_under_load() {
+    let env = TestEnv::new();
+    let (mut cluster, load) = lagging(&env, "missed");
+    for node in &cluster.nodes[..2] {
+        let log = bytes(&node.data_dir.join("log"));
+        println!("{}: the log takes {} MiB", node.label, log / MIB);
         assert!(log <= BUDGET, "{log} bytes");
     }
-    cluster.seats[2].start();
+    cluster.nodes[2].start();
     let mut arrived = BTreeSet::new();
-    eventually(PATIENCE, "the third to be whole", || {
-        arrived.extend(arriving(&cluster.seats[2]));
-        cluster.seats[2].whole()
+    eventually(TIMEOUT, "the third to catch up", || {
+        arrived.extend(incoming(&cluster.nodes[2]));
+        cluster.nodes[2].caught_up()
     });
     println!("{} snapshots", arrived.len());
     assert!(!arrived.is_empty(), "nothing came as a snapshot");
-    load.wait_for_more(100, PATIENCE);
-    conclude(cluster, load);
+    load.wait_for_more(100, TIMEOUT);
+    verify(cluster, load);
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn a_snapshot_that_is_interrupted_again_and_again_is_never_half_there() {
-    let stage = Stage::new();
-    let (mut cluster, load) = lagging(&stage, "halved");
+fn an_interrupted_snapshot_is_never_partly_installed() {
+    let env = TestEnv::new();
+    let (mut cluster, load) = lagging(&env, "halved");
     for round in 0..5 {
-        cluster.seats[2].start();
-        eventually(PATIENCE, "a snapshot to arrive", || match arriving(&cluster.seats[2]).len() {
+        cluster.nodes[2].start();
+        eventually(TIMEOUT, "a snapshot to arrive", || match incoming(&cluster.nodes[2]).len() {
             0 => Err("there is none"),
             _ => Ok(()),
         });
-        // A little further on every time: in the first chunk, between files, while they are taken over.
-        let some = load.acknowledged() + round * 40;
-        eventually(PATIENCE, "some more writes", || match load.acknowledged() {
-            acknowledged if acknowledged >= some => Ok(()),
-            acknowledged => Err(acknowledged),
-        });
-        cluster.seats[2].kill();
+        // Kill later in each round: in the first chunk, between files, during installation.
+        load.wait_for_more(round * 40, TIMEOUT);
+        cluster.nodes[2].kill();
     }
-    cluster.seats[2].start();
-    conclude(cluster, load);
+    cluster.nodes[2].start();
+    verify(cluster, load);
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn who_sends_a_snapshot_may_go() {
-    let stage = Stage::new();
-    let (mut cluster, load) = lagging(&stage, "sender");
-    cluster.seats[2].start();
+fn catch_up_survives_killing_the_snapshot_sender() {
+    let env = TestEnv::new();
+    let (mut cluster, load) = lagging(&env, "sender");
+    cluster.nodes[2].start();
     for round in 0..4 {
-        eventually(PATIENCE, "a snapshot to arrive", || {
-            if !arriving(&cluster.seats[2]).is_empty() || cluster.seats[2].whole().is_ok() {
-                return Ok(());
-            }
-            Err("there is none")
+        eventually(TIMEOUT, "a snapshot to arrive", || {
+            let node = &cluster.nodes[2];
+            ensure(!incoming(node).is_empty() || node.caught_up().is_ok(), "there is none")
         });
-        let sender = &mut cluster.seats[round % 2];
+        let sender = &mut cluster.nodes[round % 2];
         sender.kill();
         sender.start();
-        load.wait_for_more(20, PATIENCE);
+        load.wait_for_more(20, TIMEOUT);
     }
-    conclude(cluster, load);
+    verify(cluster, load);
 }

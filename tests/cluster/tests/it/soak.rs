@@ -1,6 +1,6 @@
 //! Soak test: three nodes with TLS under all operations and periodic faults lose no data and leak no resources.
 //!
-//! `make soak MINUTES=60 SEED=n` runs it at length; without `MINUTES` it takes 15 s.
+//! `make soak MINUTES=60 SEED=n` runs a longer version; without `MINUTES` it takes 15 s.
 //!
 //! Resource usage is sampled after a sixth of the run and at the end. One node is never restarted. The others
 //! are restarted before each sample and then run under load without faults, so both samples see the same uptime.
@@ -11,48 +11,50 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cluster::{
-    Application, Authority, Cluster, Direct, Mix, MixPlan, Network, Stage, descriptors, disk,
-    is_expected, memory, patient, threads,
+    Application, Authority, Cluster, Direct, Mix, MixPlan, Network, TestEnv, descriptors, disk,
+    is_expected, memory, threads,
 };
 use kvcore::api::{self, BackupOptions, PartitionId};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
+use crate::support::env_number;
+
 /// The partitions at the first sample, and at most. Each takes memory, so the two samples must have about as many.
 const SAMPLED_PARTITIONS: usize = 22;
 const PARTITIONS: usize = 24;
-/// Limits that are reached soon, so that what grows beyond them shows.
+/// Low limits are reached early, so that leaks stand out.
 const FLAGS: [&str; 3] = ["--partitions=8", "--log-budget=64MiB", "--memory-limit=64MiB"];
-/// How long the cluster may take to get on with it, on a machine with other things to do.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// Acknowledged writes after each trouble.
+/// Allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Acknowledged writes after each fault.
 const PROGRESS: u64 = 20;
-/// How long it takes without `MINUTES`.
-const SHORT: Duration = Duration::from_secs(15);
-/// The first reading comes after a sixth of the time, but no later than this.
-const FIRST: Duration = Duration::from_secs(600);
-/// In less time what is read first has not come to rest, and says nothing about the end.
-const TELLING: Duration = Duration::from_secs(480);
-/// By how many percent memory and threads may grow from the first reading to the last one.
-const GROWTH: u64 = 10;
-/// The node that is never started again.
+/// The duration without `MINUTES`.
+const DEFAULT_DURATION: Duration = Duration::from_secs(15);
+/// The first sample comes after a sixth of the time, but no later than this.
+const FIRST_SAMPLE_BY: Duration = Duration::from_secs(600);
+/// In shorter runs, the first sample is taken during warm-up and is not a valid baseline.
+const MIN_LEAK_CHECK_RUN: Duration = Duration::from_secs(480);
+/// The allowed growth of memory and threads between the two samples.
+const MAX_GROWTH_PERCENT: u64 = 10;
+/// The node that is never restarted.
 const OLDEST: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
-    /// A node dies by SIGKILL, and comes back.
+enum Fault {
+    /// A node is killed and restarted.
     Kill,
-    /// A node stands still, by SIGSTOP.
+    /// A node is suspended with SIGSTOP.
     Pause,
     /// A node is cut off from all others.
-    Cut,
+    Isolate,
     /// Nodes are restarted one after the other, by SIGTERM.
     Restarts,
-    /// Partitions are led by others.
+    /// Leadership is transferred.
     Transfers,
-    /// A fourth node comes, gets its share, and leaves.
-    Guest,
+    /// A fourth node joins, gets its share, and leaves.
+    JoinAndLeave,
     /// The widest partition splits.
     Split,
     /// The replication factor goes down to 2 and up again.
@@ -61,31 +63,31 @@ enum Trouble {
     Backup,
 }
 
-const TROUBLES: [Trouble; 9] = [
-    Trouble::Kill,
-    Trouble::Pause,
-    Trouble::Cut,
-    Trouble::Restarts,
-    Trouble::Transfers,
-    Trouble::Guest,
-    Trouble::Split,
-    Trouble::ReplicationFactor,
-    Trouble::Backup,
+const FAULTS: [Fault; 9] = [
+    Fault::Kill,
+    Fault::Pause,
+    Fault::Isolate,
+    Fault::Restarts,
+    Fault::Transfers,
+    Fault::JoinAndLeave,
+    Fault::Split,
+    Fault::ReplicationFactor,
+    Fault::Backup,
 ];
 
-/// What a node takes.
+/// A node's resource usage.
 #[derive(Clone, Copy, Debug)]
-struct Taken {
+struct Usage {
     memory: u64,
     threads: u64,
     descriptors: u64,
     disk: u64,
 }
 
-impl Taken {
-    /// The least of both: work under way takes something for a moment, and what has leaked is there all the time.
-    fn least(self, other: Taken) -> Taken {
-        Taken {
+impl Usage {
+    /// The field-wise minimum, which filters out transient usage but keeps leaks.
+    fn min(self, other: Usage) -> Usage {
+        Usage {
             memory: self.memory.min(other.memory),
             threads: self.threads.min(other.threads),
             descriptors: self.descriptors.min(other.descriptors),
@@ -93,17 +95,19 @@ impl Taken {
         }
     }
 
-    /// What has grown by too much since then.
-    fn grown(&self, first: &Taken) -> Vec<&'static str> {
-        let figures =
+    /// The resources that have grown too much since `first`.
+    fn grown(&self, first: &Usage) -> Vec<&'static str> {
+        let stats =
             [("memory", first.memory, self.memory), ("threads", first.threads, self.threads)];
-        let grown = figures.into_iter().filter(|(_, then, now)| now * 100 > then * (100 + GROWTH));
+        let grown = stats
+            .into_iter()
+            .filter(|(_, then, now)| now * 100 > then * (100 + MAX_GROWTH_PERCENT));
         grown.map(|(name, ..)| name).collect()
     }
 }
 
 struct Soak<'a> {
-    stage: &'a Stage,
+    env: &'a TestEnv,
     authority: Authority,
     // Dropped in this order: the workloads end before their cluster.
     mix: Mix,
@@ -111,73 +115,72 @@ struct Soak<'a> {
     cluster: Cluster,
     network: Network,
     random: SmallRng,
-    begun: Instant,
-    /// Minutes that have been told of.
-    told: u64,
-    /// Troubles to come before any comes again.
-    next: Vec<Trouble>,
-    made: BTreeMap<Trouble, u64>,
-    guests: usize,
+    started: Instant,
+    /// The last minute for which progress was printed.
+    last_report: u64,
+    /// The faults remaining in this cycle.
+    next: Vec<Fault>,
+    injected: BTreeMap<Fault, u64>,
+    joins: usize,
 }
 
 impl Soak<'_> {
-    /// Makes trouble after trouble until that time, with some peace in between.
-    fn suffer(&mut self, until: Duration, peace: Duration) {
-        while self.begun.elapsed() < until {
-            let pause = self.random.random_range(Duration::ZERO..peace);
-            self.live(pause.min(until.saturating_sub(self.begun.elapsed())));
+    /// Injects faults until the deadline, with random gaps between them.
+    fn inject_until(&mut self, until: Duration, max_gap: Duration) {
+        while self.started.elapsed() < until {
+            let pause = self.random.random_range(Duration::ZERO..max_gap);
+            self.run_for(pause.min(until.saturating_sub(self.started.elapsed())));
             if self.next.is_empty() {
-                self.next = TROUBLES.to_vec();
+                self.next = FAULTS.to_vec();
                 self.next.shuffle(&mut self.random);
             }
-            let trouble = self.next.pop().unwrap();
-            self.make(trouble);
-            *self.made.entry(trouble).or_default() += 1;
-            self.mix.wait_for_more(PROGRESS, PATIENCE);
+            let fault = self.next.pop().unwrap();
+            self.inject(fault);
+            *self.injected.entry(fault).or_default() += 1;
+            self.mix.wait_for_more(PROGRESS, TIMEOUT);
             self.cluster.wait_settled();
-            self.application.wait_for_progress(PATIENCE);
-            self.mix.figures().verdict().unwrap();
+            self.application.wait_for_progress(TIMEOUT);
+            self.mix.stats().verdict().unwrap();
         }
     }
 
-    fn make(&mut self, trouble: Trouble) {
-        // All but the oldest may be started again.
-        let young = self.random.random_range(0..OLDEST);
+    fn inject(&mut self, fault: Fault) {
+        // All but the oldest may be restarted.
+        let restartable = self.random.random_range(0..OLDEST);
         let any = self.random.random_range(0..=OLDEST);
-        let lasts = Duration::from_millis(self.random.random_range(100..6000));
-        match trouble {
-            Trouble::Kill => {
-                self.cluster.seats[young].kill();
-                self.live(lasts);
-                self.cluster.seats[young].start();
+        let duration = Duration::from_millis(self.random.random_range(100..6000));
+        match fault {
+            Fault::Kill => {
+                self.cluster.nodes[restartable].kill();
+                self.run_for(duration);
+                self.cluster.nodes[restartable].start();
             }
-            Trouble::Pause => {
-                self.cluster.seats[any].pause();
-                self.live(lasts);
-                self.cluster.seats[any].wake();
+            Fault::Pause => {
+                self.cluster.nodes[any].pause();
+                self.run_for(duration);
+                self.cluster.nodes[any].resume();
             }
-            Trouble::Cut => {
-                self.network.cut(&self.cluster.seats[any]);
-                self.live(lasts);
-                self.network.mend();
+            Fault::Isolate => {
+                self.network.isolate(&self.cluster.nodes[any]);
+                self.run_for(duration);
+                self.network.heal();
             }
-            Trouble::Restarts => self.restart(),
-            Trouble::Transfers => {
+            Fault::Restarts => self.restart(),
+            Fault::Transfers => {
                 for (turn, it) in self.cluster.scaling().partitions.iter().enumerate() {
                     self.cluster.transfer(PartitionId(it.partition), (any + turn) % (OLDEST + 1));
                 }
             }
-            Trouble::Guest => self.invite(),
-            Trouble::Split => _ = self.split_below(PARTITIONS),
-            Trouble::ReplicationFactor => {
-                self.cluster.replicate(2, PATIENCE);
-                self.cluster.replicate(3, PATIENCE);
+            Fault::JoinAndLeave => self.join_and_leave(),
+            Fault::Split => _ = self.split_below(PARTITIONS),
+            Fault::ReplicationFactor => {
+                self.cluster.replicate(2, TIMEOUT);
+                self.cluster.replicate(3, TIMEOUT);
             }
-            Trouble::Backup => {
-                let (client, file) =
-                    (patient(&self.cluster.endpoints()), self.stage.path().join("backup"));
-                let taken = client.backup(file.clone(), BackupOptions::default()).wait().unwrap();
-                assert_eq!(api::verify_backup(file, None).wait().unwrap(), taken);
+            Fault::Backup => {
+                let (client, file) = (self.cluster.client(), self.env.path().join("backup"));
+                let result = client.backup(file.clone(), BackupOptions::default()).wait().unwrap();
+                assert_eq!(api::verify_backup(file, None).wait().unwrap(), result);
                 client.close();
             }
         }
@@ -187,7 +190,7 @@ impl Soak<'_> {
     fn split_below(&mut self, limit: usize) -> bool {
         let partitions = self.cluster.scaling().partitions;
         if partitions.len() < limit {
-            self.cluster.split(partitions.iter().map(|it| it.partition).min().unwrap(), PATIENCE);
+            self.cluster.split(partitions.iter().map(|it| it.partition).min().unwrap(), TIMEOUT);
         }
         partitions.len() < limit
     }
@@ -195,30 +198,29 @@ impl Soak<'_> {
     /// Restarts all but the oldest, one after the other.
     fn restart(&mut self) {
         for nth in 0..OLDEST {
-            let exit = self.cluster.seats[nth].ask_to_end_within("TERM", PATIENCE);
-            assert_eq!(exit.status.code(), Some(0), "{exit:?}");
-            self.cluster.seats[nth].start();
+            self.cluster.nodes[nth].stop_within("TERM", TIMEOUT).assert_success();
+            self.cluster.nodes[nth].start();
             self.cluster.wait_settled();
         }
     }
 
-    fn invite(&mut self) {
-        let seat = self.stage.seat(&format!("guest-{}", self.guests)).on_network(&self.network);
-        self.guests += 1;
+    fn join_and_leave(&mut self) {
+        let node = self.env.node(&format!("joiner-{}", self.joins)).on_network(&self.network);
+        self.joins += 1;
         let tls = self.authority.node_flag();
         let flags = [&FLAGS[..], &[&tls]].concat();
-        let seat = self.cluster.have_guest(self.authority.secure(seat), &flags, PATIENCE);
-        std::fs::remove_dir_all(&seat.data_dir).unwrap();
+        let node = self.cluster.join_and_leave(self.authority.secure(node), &flags, TIMEOUT);
+        std::fs::remove_dir_all(&node.data_dir).unwrap();
     }
 
-    /// Lets the load go on for so long, and tells each minute what came of it.
-    fn live(&mut self, span: Duration) {
+    /// Lets the load run for `span`, and prints progress every minute.
+    fn run_for(&mut self, span: Duration) {
         let until = Instant::now() + span;
         loop {
-            let minute = self.begun.elapsed().as_secs() / 60;
-            if minute > self.told {
-                self.told = minute;
-                self.tell();
+            let minute = self.started.elapsed().as_secs() / 60;
+            if minute > self.last_report {
+                self.last_report = minute;
+                self.print_progress();
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -228,50 +230,50 @@ impl Soak<'_> {
         }
     }
 
-    fn tell(&self) {
-        let figures = self.mix.figures();
-        let memory = self.cluster.live().map(|seat| (memory(seat.pid()) >> 20).to_string());
+    fn print_progress(&self) {
+        let stats = self.mix.stats();
+        let memory = self.cluster.live().map(|node| (memory(node.pid()) >> 20).to_string());
         println!(
-            "{:>4} min: {} writes, {} unknown, {} reads, {} lost or wrong, {} troubles, {} MiB",
-            self.told,
-            figures.acknowledged,
-            figures.unknown,
-            figures.reads,
-            figures.lost + figures.wrong,
-            self.made.values().sum::<u64>(),
+            "{:>4} min: {} writes, {} unknown, {} reads, {} lost or wrong, {} faults, {} MiB",
+            self.last_report,
+            stats.acknowledged,
+            stats.unknown,
+            stats.reads,
+            stats.lost + stats.wrong,
+            self.injected.values().sum::<u64>(),
             memory.collect::<Vec<_>>().join(" + "),
         );
     }
 
-    /// What each node takes when it has lived for so long without trouble: all but the oldest since their start.
-    fn read(&mut self, calm: Duration) -> Vec<Taken> {
+    /// Restarts all but the oldest node, and samples resource usage after a period without faults.
+    fn sample(&mut self, fault_free: Duration) -> Vec<Usage> {
         self.restart();
-        let (until, last) = (Instant::now() + calm, calm / 4);
-        self.live(calm - last);
-        // Its blocking reads keep a varying number of pool threads alive.
+        let (until, last) = (Instant::now() + fault_free, fault_free / 4);
+        self.run_for(fault_free - last);
+        // The application's blocking reads keep a varying number of pool threads alive.
         self.application.set_paused(true);
-        let mut least = self.take();
+        let mut min = self.usage();
         while Instant::now() < until {
-            self.live(last / 20);
-            let now = self.take();
-            least = least.into_iter().zip(now).map(|(least, now)| least.least(now)).collect();
+            self.run_for(last / 20);
+            let now = self.usage();
+            min = min.into_iter().zip(now).map(|(min, now)| min.min(now)).collect();
         }
         self.application.set_paused(false);
-        least
+        min
     }
 
-    fn take(&self) -> Vec<Taken> {
-        let taken = |seat: &cluster::Seat| Taken {
-            memory: memory(seat.pid()),
-            threads: threads(seat.pid()),
-            descriptors: descriptors(seat.pid()),
-            disk: disk(&seat.data_dir),
+    fn usage(&self) -> Vec<Usage> {
+        let usage = |node: &cluster::TestNode| Usage {
+            memory: memory(node.pid()),
+            threads: threads(node.pid()),
+            descriptors: descriptors(node.pid()),
+            disk: disk(&node.data_dir),
         };
-        self.cluster.seats.iter().map(taken).collect()
+        self.cluster.nodes.iter().map(usage).collect()
     }
 }
 
-fn table(first: &[Taken], last: &[Taken]) -> String {
+fn table(first: &[Usage], last: &[Usage]) -> String {
     let mut table = format!(
         "{:<8}{:>20}{:>16}{:>16}{:>20}\n",
         "", "memory, MiB", "threads", "descriptors", "disk, MiB"
@@ -293,68 +295,69 @@ fn table(first: &[Taken], last: &[Taken]) -> String {
 
 #[test]
 #[ignore = "long: make test-full"]
-fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
-    let number = |name: &str| {
-        let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
-        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{name}={text} is no number")))
-    };
-    let span = number("MINUTES").map_or(SHORT, |minutes| Duration::from_secs(60 * minutes));
-    let seed = number("SEED").unwrap_or_else(rand::random);
+fn continuous_faults_lose_no_data_and_leak_nothing() {
+    let span =
+        env_number("MINUTES").map_or(DEFAULT_DURATION, |minutes| Duration::from_secs(60 * minutes));
+    let seed = env_number("SEED").unwrap_or_else(rand::random);
     println!("{} s, SEED={seed}", span.as_secs());
 
-    let stage = Stage::new();
+    let env = TestEnv::new();
     let network = Network::default();
-    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_network(&network));
-    let authority = Authority::new(stage.path());
-    let seats = seats.map(|seat| authority.secure(seat)).collect();
-    let cluster = Cluster::found(seats, &[&FLAGS[..], &[&authority.node_flag()]].concat());
+    let nodes = env.nodes(3).map(|node| node.on_network(&network));
+    let authority = Authority::new(env.path());
+    let nodes = nodes.map(|node| authority.secure(node)).collect();
+    let cluster = Cluster::bootstrap(nodes, &[&FLAGS[..], &[&authority.node_flag()]].concat());
     let application = Application::start(&cluster.endpoints()).with_orders(&cluster.endpoints());
     let mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("soak", seed));
     let mut soak = Soak {
-        stage: &stage,
+        env: &env,
         authority,
         mix,
         application,
         cluster,
         network,
         random: SmallRng::seed_from_u64(seed),
-        begun: Instant::now(),
-        told: 0,
+        started: Instant::now(),
+        last_report: 0,
         next: Vec::new(),
-        made: BTreeMap::new(),
-        guests: 0,
+        injected: BTreeMap::new(),
+        joins: 0,
     };
-    let (sixth, peace) = ((span / 6).min(FIRST), (span / 60).min(Duration::from_secs(20)));
-    let calm = sixth / 2;
-    soak.suffer(sixth - calm, peace);
-    while span >= TELLING && soak.split_below(SAMPLED_PARTITIONS) {}
-    let first = soak.read(calm);
-    println!("first reading\n{}", table(&first, &first));
-    soak.suffer(span - calm, peace);
-    let last = soak.read(calm);
+    let (sixth, max_gap) =
+        ((span / 6).min(FIRST_SAMPLE_BY), (span / 60).min(Duration::from_secs(20)));
+    let fault_free = sixth / 2;
+    soak.inject_until(sixth - fault_free, max_gap);
+    while span >= MIN_LEAK_CHECK_RUN && soak.split_below(SAMPLED_PARTITIONS) {}
+    let first = soak.sample(fault_free);
+    println!("first sample\n{}", table(&first, &first));
+    soak.inject_until(span - fault_free, max_gap);
+    let last = soak.sample(fault_free);
 
-    let figures = soak.mix.stop();
-    println!("{figures}\ntroubles               {:?}\n{}", soak.made, table(&first, &last));
+    let stats = soak.mix.stop();
+    println!("{stats}\nfaults                 {:?}\n{}", soak.injected, table(&first, &last));
     let report = soak.application.report();
     println!("rounds {:?}, {} failed calls", report.rounds, report.failed.len());
     let unexpected = Vec::from_iter(report.failed.iter().filter(|(_, error)| !is_expected(error)));
     assert!(unexpected.is_empty(), "{unexpected:?}");
-    for seat in &soak.cluster.seats {
-        let checked = soak.mix.check(&Direct::to(&seat.address)).unwrap();
-        println!("{} has all of {checked} keys", seat.label);
+    for node in &soak.cluster.nodes {
+        let checked = soak.mix.check(&Direct::to(&node.address)).unwrap();
+        println!("{} has all of {checked} keys", node.label);
     }
-    if span < TELLING {
-        println!("growth is not judged: {} s are too few to tell it from a start", span.as_secs());
+    if span < MIN_LEAK_CHECK_RUN {
+        println!("growth is not checked: {} s is too short to warm up", span.as_secs());
         return;
     }
     let grown: Vec<_> = first.iter().zip(&last).map(|(first, last)| last.grown(first)).collect();
-    assert!(grown.iter().all(Vec::is_empty), "grown by more than {GROWTH} %, by node: {grown:?}");
+    assert!(
+        grown.iter().all(Vec::is_empty),
+        "grown by more than {MAX_GROWTH_PERCENT} %, by node: {grown:?}"
+    );
 }
 
 #[test]
-fn what_grows_is_found_out() {
-    let first = Taken { memory: 100 << 20, threads: 20, descriptors: 50, disk: 1 << 30 };
-    let grown = |memory, threads| Taken { memory, threads, ..first }.grown(&first);
+fn resource_growth_is_detected() {
+    let first = Usage { memory: 100 << 20, threads: 20, descriptors: 50, disk: 1 << 30 };
+    let grown = |memory, threads| Usage { memory, threads, ..first }.grown(&first);
     assert!(grown(110 << 20, 22).is_empty());
     assert_eq!(grown((110 << 20) + 1, 22), ["memory"]);
     assert_eq!(grown(90 << 20, 23), ["threads"]);

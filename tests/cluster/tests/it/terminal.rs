@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use cluster::{Cluster, Stage, binary, distkv};
+use cluster::{Cluster, TestEnv, binary, distkv};
 
 const CONTROLS: &str = "\x1b[2J\x7f\u{9b}\u{202e}";
 const ESCAPED: &str = r"\x1b[2J\x7f\xc2\x9b\xe2\x80\xae";
@@ -23,10 +23,10 @@ fn on_terminal(cluster: &Cluster, arguments: &str) -> String {
 
 #[test]
 fn stored_text_cannot_send_commands_to_a_terminal() {
-    let stage = Stage::new();
+    let env = TestEnv::new();
     let zone = format!("--zone=z{CONTROLS}");
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--in-memory", &zone]);
-    let at = format!("--endpoints={}", cluster.endpoints());
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--in-memory", &zone]);
+    let at = cluster.endpoints_flag();
     distkv(&["put", CONTROLS, CONTROLS, "--timeout=30s", &at]).ok();
 
     assert_eq!(on_terminal(&cluster, "get \"$C\""), format!("{ESCAPED}\n"));

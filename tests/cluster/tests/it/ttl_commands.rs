@@ -2,36 +2,31 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Ran, Stage, distkv, distkv_with, eventually, patient};
+use cluster::{Cluster, Output, TestEnv, ensure, eventually};
 use kvcore::api::{CallOptions, Expiry};
 use serde_json::{Value, json};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn run(cluster: &Cluster, arguments: &[&str]) -> Ran {
-    distkv(&[arguments, &["--timeout=30", "--endpoints", &cluster.endpoints()]].concat())
+fn load(cluster: &Cluster, format: &str, lines: &str) -> Output {
+    cluster.spawn_cli(&["load", "-", format]).finish(lines.into())
 }
 
-fn load(cluster: &Cluster, format: &str, lines: &str) -> Ran {
-    let arguments = ["load", "-", format, "--timeout=30", "--endpoints", &cluster.endpoints()];
-    distkv_with(&arguments, lines.into())
-}
-
-fn object(ran: Ran) -> Value {
-    serde_json::from_str(&ran.ok()).unwrap()
+fn object(output: Output) -> Value {
+    serde_json::from_str(&output.ok()).unwrap()
 }
 
 #[track_caller]
 fn assert_ttl(cluster: &Cluster, key: &str, set: f64) {
-    let remaining: f64 = run(cluster, &["ttl", key]).ok().trim().parse().unwrap();
+    let remaining: f64 = cluster.cli(&["ttl", key]).ok().trim().parse().unwrap();
     assert!((set - 500.0..=set + 1.0).contains(&remaining), "{key}: {remaining} s of {set}");
 }
 
 #[test]
 fn a_ttl_is_set_read_changed_and_reached() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
-    let run = |arguments: &[&str]| run(&cluster, arguments);
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2"]);
+    let run = |arguments: &[&str]| cluster.cli(arguments);
 
     let revision = object(run(&["put", "key", "1", "--ttl=1000", "--json"]))["revision"].clone();
     assert_ttl(&cluster, "key", 1000.0);
@@ -44,12 +39,12 @@ fn a_ttl_is_set_read_changed_and_reached() {
     run(&["put", "key", "2", "--ttl=1000", "--if-absent"]).assert_refused("Conflict", &[]);
     assert_eq!(run(&["ttl", "key"]).ok(), "never\n");
     run(&["put", "key", "2", "--ttl=0.05"]).ok();
-    eventually(PATIENCE, "the key to expire", || {
-        (run(&["get", "key"]).stderr == "absent\n").then_some(()).ok_or("it exists")
+    eventually(TIMEOUT, "the key to expire", || {
+        ensure(run(&["get", "key"]).stderr == "absent\n", "it exists")
     });
     for arguments in [&["ttl", "key"][..], &["ttl", "key", "--set=1"], &["ttl", "key", "--clear"]] {
-        let ran = run(arguments);
-        assert_eq!((ran.code, &*ran.stdout, &*ran.stderr), (Some(1), "", "absent\n"));
+        let output = run(arguments);
+        assert_eq!((output.code, &*output.stdout, &*output.stderr), (Some(1), "", "absent\n"));
     }
 
     for ttl in ["0", "-1", "NaN", "inf", "-inf", "1e30"] {
@@ -62,53 +57,53 @@ fn a_ttl_is_set_read_changed_and_reached() {
 
 #[test]
 fn dump_and_load_keep_ttls() {
-    let stage = Stage::new();
-    let source = Cluster::of(&stage, 1, &["--partitions=4"]);
-    let revision = run(&source, &["put", "permanent", "1"]).ok();
+    let env = TestEnv::new();
+    let source = Cluster::of(&env, 1, &["--partitions=4"]);
+    let revision = source.cli(&["put", "permanent", "1"]).ok();
     let permanent =
         format!("{{\"key\":\"permanent\",\"value\":\"1\",\"revision\":{}}}\n", revision.trim());
-    assert_eq!(run(&source, &["dump"]).ok(), permanent);
+    assert_eq!(source.cli(&["dump"]).ok(), permanent);
 
-    run(&source, &["put", "timed", "2", "--ttl=1000"]).ok();
-    let client = patient(&source.endpoints());
+    source.cli(&["put", "timed", "2", "--ttl=1000"]).ok();
+    let client = source.client();
     let lease = client.lease(Duration::from_secs(3000), CallOptions::default()).wait().unwrap();
     let expiry = Expiry::Lease(lease.id());
     client
         .put_with("leased".into(), "3".into(), expiry, None, CallOptions::default())
         .wait()
         .unwrap();
-    assert_eq!(object(run(&source, &["ttl", "leased", "--json"]))["leased"], true);
+    assert_eq!(object(source.cli(&["ttl", "leased", "--json"]))["leased"], true);
 
-    let copy = Cluster::found(vec![stage.seat("copy")], &["--partitions=2"]);
+    let copy = Cluster::bootstrap(vec![env.node("copy")], &["--partitions=2"]);
     for format in ["--format=json", "--format=tsv"] {
-        let dump = run(&source, &["dump", format]).ok();
+        let dump = source.cli(&["dump", format]).ok();
         assert_eq!(dump.matches("ttl_ms").count(), 2, "{dump}");
         for key in ["permanent", "timed", "leased"] {
-            run(&copy, &["put", key, "old", "--ttl=9000"]).ok();
+            copy.cli(&["put", key, "old", "--ttl=9000"]).ok();
         }
         assert_eq!(load(&copy, format, &dump).ok(), "loaded 3\n");
-        assert_eq!(run(&copy, &["scan"]).ok(), "leased\t3\npermanent\t1\ntimed\t2\n");
-        assert_eq!(run(&copy, &["ttl", "permanent"]).ok(), "never\n");
+        assert_eq!(copy.cli(&["scan"]).ok(), "leased\t3\npermanent\t1\ntimed\t2\n");
+        assert_eq!(copy.cli(&["ttl", "permanent"]).ok(), "never\n");
         assert_ttl(&copy, "timed", 1000.0);
         assert_ttl(&copy, "leased", 3000.0);
-        assert_eq!(object(run(&copy, &["ttl", "leased", "--json"]))["leased"], false);
+        assert_eq!(object(copy.cli(&["ttl", "leased", "--json"]))["leased"], false);
     }
 
     let lines = "a\t1\tttl_ms=1000000\nb\t1\na\t2\nb\t2\tttl_ms=1000000\nc\t1\tttl_ms=0\n";
     load(&copy, "--format=tsv", lines).assert_refused("InvalidArgument", &["ttl_ms", "line=`5`"]);
-    assert_eq!(run(&copy, &["scan", "--end=d"]).ok(), "a\t2\nb\t2\n");
-    assert_eq!(run(&copy, &["ttl", "a"]).ok(), "never\n");
+    assert_eq!(copy.cli(&["scan", "--end=d"]).ok(), "a\t2\nb\t2\n");
+    assert_eq!(copy.cli(&["ttl", "a"]).ok(), "never\n");
     assert_ttl(&copy, "b", 1000.0);
 }
 
 #[test]
 fn ttls_are_kept_across_many_batches_and_pages() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=4"]);
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=4"]);
     let line = |n: usize| format!("{n:05}\tv{}\n", ["", "\tttl_ms=1000000"][n % 2]);
     let lines: String = (0..12_000).map(line).collect();
     assert_eq!(load(&cluster, "--format=tsv", &lines).ok(), "loaded 12000\n");
-    let dump = run(&cluster, &["dump", "--format=tsv"]).ok();
+    let dump = cluster.cli(&["dump", "--format=tsv"]).ok();
     assert_eq!(dump.lines().count(), 12_000);
     for (dumped, loaded) in dump.lines().zip(lines.lines()) {
         assert_eq!(
@@ -120,14 +115,14 @@ fn ttls_are_kept_across_many_batches_and_pages() {
 
 #[test]
 fn a_stale_dump_needs_no_quorum() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1"]);
-    run(&cluster, &["put", "key", "1", "--ttl=1000"]).ok();
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=1"]);
+    cluster.cli(&["put", "key", "1", "--ttl=1000"]).ok();
     cluster.wait_settled();
-    let led = |nth: &usize| !cluster.seats[*nth].led().unwrap().is_empty();
+    let led = |nth: &usize| !cluster.nodes[*nth].led_partitions().unwrap().is_empty();
     // The leader has applied the put.
     let leader = (0..3).find(led).unwrap();
-    (0..3).filter(|nth| *nth != leader).for_each(|nth| cluster.seats[nth].kill());
-    let dump = run(&cluster, &["dump", "--format=tsv", "--consistency=stale"]).ok();
+    (0..3).filter(|nth| *nth != leader).for_each(|nth| cluster.nodes[nth].kill());
+    let dump = cluster.cli(&["dump", "--format=tsv", "--consistency=stale"]).ok();
     assert!(dump.starts_with("key\t1\tttl_ms="), "{dump}");
 }

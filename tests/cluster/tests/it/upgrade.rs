@@ -6,45 +6,44 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{Cluster, Direct, Mix, MixPlan, Stage, binary, distkv, eventually, older};
+use cluster::{Cluster, Direct, Mix, MixPlan, TestEnv, binary, distkv, ensure, eventually, older};
 
 const FLAGS: [&str; 1] = ["--partitions=16"];
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Acknowledged writes between two steps.
 const PROGRESS: u64 = 50;
 
-struct Story {
+struct Scenario {
     cluster: Cluster,
     mix: Mix,
 }
 
-impl Story {
-    /// Has another program run on that seat. Whether it does; if not, because it cannot read what the last one wrote,
-    /// that one is back.
+impl Scenario {
+    /// Restarts a node with another binary. If that rejects the data format, restores the previous binary and
+    /// returns false.
     fn replace(&mut self, nth: usize, program: &Path) -> bool {
         self.mix.wait_for_more(PROGRESS, TIMEOUT);
-        let seat = &mut self.cluster.seats[nth];
-        let before = std::mem::replace(&mut seat.program, program.into());
-        let exit = seat.ask_to_end_within("TERM", TIMEOUT);
-        assert_eq!(exit.status.code(), Some(0), "{exit:?}");
-        let runs = match seat.attempt() {
+        let node = &mut self.cluster.nodes[nth];
+        let before = std::mem::replace(&mut node.program, program.into());
+        node.stop_within("TERM", TIMEOUT).assert_success();
+        let runs = match node.try_start() {
             Ok(_) => true,
             Err(exit) => {
                 exit.assert_refused("Unsupported", &[]);
-                println!("{} refuses to go back: {}", seat.label, exit.error());
-                seat.program = before;
-                seat.start();
+                println!("{} refuses to roll back: {}", node.label, exit.error());
+                node.program = before;
+                node.start();
                 false
             }
         };
         self.cluster.wait_settled();
         self.mix.wait_for_more(PROGRESS, TIMEOUT);
-        self.mix.figures().verdict().unwrap();
+        self.mix.stats().verdict().unwrap();
         runs
     }
 
-    /// Upgrades a cluster of old nodes for good.
-    fn finalize(&mut self, old: &Path, stage: &Stage) {
+    /// Upgrades a cluster of old nodes and finalizes the upgrade.
+    fn finalize(&mut self, old: &Path, env: &TestEnv) {
         let endpoints = self.cluster.endpoints();
         let upgrade = |action| distkv(&["upgrade", action, "--endpoints", &endpoints]);
         assert!(self.replace(0, binary()));
@@ -58,15 +57,15 @@ impl Story {
         assert!((1..3).all(|nth| self.replace(nth, binary())));
         upgrade("finalize").ok();
         assert!(!self.replace(1, old), "the old version is locked out");
-        let mut late = stage.seat("late").with(&["--join", &endpoints]);
+        let mut late = env.node("late").with(&["--join", &endpoints]);
         late.program = old.into();
-        late.refuse().assert_refused("Unsupported", &["feature level"]);
+        late.fail_to_start().assert_refused("Unsupported", &["feature level"]);
     }
 }
 
 #[test]
 #[ignore = "long: make test-full"]
-fn versions_run_together_and_nothing_is_lost_there_and_back() {
+fn rolling_upgrade_and_rollback_lose_nothing() {
     let (old, new) = (older(), binary());
     let old = match &old {
         Some(old) => {
@@ -78,77 +77,73 @@ fn versions_run_together_and_nothing_is_lost_there_and_back() {
             new
         }
     };
-    let stage = Stage::new();
-    let seat = |nth| {
-        let mut seat = stage.seat(&format!("node-{nth}"));
-        seat.program = old.into();
-        seat
+    let env = TestEnv::new();
+    let node = |nth| {
+        let mut node = env.node(&format!("node-{nth}"));
+        node.program = old.into();
+        node
     };
-    let cluster = Cluster::found((0..3).map(seat).collect(), &FLAGS);
+    let cluster = Cluster::bootstrap((0..3).map(node).collect(), &FLAGS);
     let mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("upgrade", 1));
-    let mut story = Story { cluster, mix };
-    assert!(story.replace(0, new), "what the old version wrote is read by the new one");
-    // Snapshots between versions, either way.
+    let mut scenario = Scenario { cluster, mix };
+    assert!(scenario.replace(0, new), "the new version reads the old data");
+    // Send snapshots between versions in both directions.
     if old != new {
-        for (name, program) in [("newer guest", new), ("older guest", old)] {
-            let mut guest = stage.seat(name);
-            guest.program = program.into();
-            story.cluster.have_guest(guest, &FLAGS, TIMEOUT);
+        for (name, program) in [("newer joiner", new), ("older joiner", old)] {
+            let mut joiner = env.node(name);
+            joiner.program = program.into();
+            scenario.cluster.join_and_leave(joiner, &FLAGS, TIMEOUT);
         }
     }
     for nth in 1..3 {
-        assert!(story.replace(nth, new), "what the old version wrote is read by the new one");
+        assert!(scenario.replace(nth, new), "the new version reads the old data");
     }
-    // With one program for both, the way back is the way there.
+    // With identical binaries, a rollback would only repeat the upgrade.
     if old != new {
-        let back = (0..3).filter(|nth| story.replace(*nth, old)).count();
-        println!("{back} of 3 went back");
+        let back = (0..3).filter(|nth| scenario.replace(*nth, old)).count();
+        println!("{back} of 3 rolled back");
         assert_eq!(back, 3, "every node can be rolled back before finalization");
-        story.finalize(old, &stage);
+        scenario.finalize(old, &env);
     }
-    println!("{}", story.mix.stop());
-    for seat in &story.cluster.seats {
-        story.mix.check(&Direct::to(&seat.address)).unwrap();
+    println!("{}", scenario.mix.stop());
+    for node in &scenario.cluster.nodes {
+        scenario.mix.check(&Direct::to(&node.address)).unwrap();
     }
 }
 
 #[test]
 fn finalizing_needs_every_member_and_locks_every_directory() {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1", "--feature-level=0"]);
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--feature-level=0"]);
     let endpoints = cluster.endpoints();
     let upgrade = |action| distkv(&["upgrade", action, "--endpoints", &endpoints, "--timeout=2"]);
     let locked = |cluster: &Cluster| {
         let identities = cluster
-            .seats
+            .nodes
             .iter()
-            .map(|seat| std::fs::read_to_string(seat.data_dir.join("identity.json")).unwrap());
+            .map(|node| std::fs::read_to_string(node.data_dir.join("identity.json")).unwrap());
         identities.filter(|text| text.contains("\"format\": 14")).count()
     };
     assert!(upgrade("status").ok().starts_with("feature level 0"));
-    cluster.seats[2].kill();
+    cluster.nodes[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
-    cluster.seats[2].start();
+    cluster.nodes[2].start();
     eventually(TIMEOUT, "level 13", || {
         let finalized = upgrade("finalize");
-        upgrade("status")
-            .stdout
-            .starts_with("feature level 13")
-            .then_some(())
-            .ok_or(finalized.stderr)
+        ensure(upgrade("status").stdout.starts_with("feature level 13"), finalized.stderr)
     });
     assert_eq!(locked(&cluster), 3);
-    cluster.add(stage.seat("late"), &[]);
+    cluster.add(env.node("late"), &[]);
     assert_eq!(locked(&cluster), 4);
 }
 
 #[test]
 fn coordination_needs_feature_level_4() {
-    let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--feature-level=3"]);
-    let at = format!("--endpoints={}", cluster.endpoints());
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--feature-level=3"]);
+    let at = cluster.endpoints_flag();
     let run = |arguments: &[&str]| distkv(&[arguments, &["--timeout=20", &at]].concat());
-    let expiring = stage.path().join("expiring");
+    let expiring = env.path().join("expiring");
     std::fs::write(&expiring, "b\t2\tttl_ms=600000\n").unwrap();
     let load = ["load", expiring.to_str().unwrap(), "--format=tsv"];
     let lock = ["lock", "job", "--timeout=20", &at, "--", "true"];

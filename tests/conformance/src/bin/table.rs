@@ -18,22 +18,22 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-/// What a runner ends with if the machine lacks the tools to run it.
+/// A runner's exit code if its toolchain is missing.
 const SKIPPED: i32 = 77;
 
 /// Runs the scripts in every language.
 #[derive(Parser)]
-struct CommandLine {
-    /// The folder that has `scripts/` and `run/`
+struct Args {
+    /// The directory containing `scripts/` and `run/`
     folder: PathBuf,
-    /// Languages; none means all there are
+    /// Languages to run (default: all)
     languages: Vec<String>,
-    /// Seconds that one language may take, with what it builds
+    /// Timeout per language, including its build
     #[arg(long, default_value_t = 1200)]
     seconds: u64,
 }
 
-/// How one script came out in one mode.
+/// The result of one script in one mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Passed,
@@ -41,21 +41,21 @@ enum Outcome {
     Failed,
 }
 
-/// What a language made of the scripts.
+/// The results of one language.
 #[derive(Default)]
-struct Told {
+struct Report {
     outcomes: BTreeMap<(String, String), Outcome>,
-    /// The lines of what failed or was skipped.
-    remarks: Vec<String>,
-    /// Why nothing was run.
-    absent: Option<String>,
-    /// Whether the runner itself did not end well.
-    broken: bool,
+    /// Output lines for failed and skipped scripts.
+    messages: Vec<String>,
+    /// Set if the whole language was skipped.
+    skip_reason: Option<String>,
+    /// Whether the runner timed out or exited abnormally.
+    runner_failed: bool,
 }
 
 fn main() -> ExitCode {
-    let line = CommandLine::parse();
-    match run(&line) {
+    let args = Args::parse();
+    match run(&args) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -65,36 +65,38 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(line: &CommandLine) -> Result<bool, String> {
-    let scripts = line.folder.join("scripts");
-    let plays = plays(&scripts)?;
-    let mut languages = line.languages.clone();
+fn run(args: &Args) -> Result<bool, String> {
+    let scripts = args.folder.join("scripts");
+    let cases = cases(&scripts)?;
+    let mut languages = args.languages.clone();
     if languages.is_empty() {
-        languages = names(&line.folder.join("run"))?;
+        languages = names(&args.folder.join("run"))?;
     }
-    let patience = Duration::from_secs(line.seconds);
+    let timeout = Duration::from_secs(args.seconds);
     // The runners mostly wait for timeouts, so all of them run at once.
     let run = |language: String| {
-        let told = replay(&line.folder.join("run").join(&language), &scripts, patience)?;
-        Ok((language, told))
+        let report = run_scripts(&args.folder.join("run").join(&language), &scripts, timeout)?;
+        Ok((language, report))
     };
-    let mut all = std::thread::scope(|scope| {
+    let mut reports = std::thread::scope(|scope| {
         let runs: Vec<_> =
             languages.into_iter().map(|language| scope.spawn(|| run(language))).collect();
         let ended =
             runs.into_iter().map(|run| run.join().map_err(|_| "a runner's thread panicked")?);
         ended.collect::<Result<Vec<_>, String>>()
     })?;
-    for (_, told) in &mut all {
-        told.complete(&plays);
+    for (_, report) in &mut reports {
+        report.fail_missing(&cases);
     }
-    print(&plays, &all);
-    Ok(all.iter().all(|(_, told)| !told.broken && told.count(Outcome::Failed) == 0))
+    print(&cases, &reports);
+    Ok(reports
+        .iter()
+        .all(|(_, report)| !report.runner_failed && report.count(Outcome::Failed) == 0))
 }
 
-/// The scripts, each with the modes it is for.
-fn plays(scripts: &Path) -> Result<BTreeSet<(String, String)>, String> {
-    let mut plays = BTreeSet::new();
+/// All pairs of script name and mode.
+fn cases(scripts: &Path) -> Result<BTreeSet<(String, String)>, String> {
+    let mut cases = BTreeSet::new();
     for file in names(scripts)? {
         let Some(name) = file.strip_suffix(".json") else { continue };
         let failed = |error: &dyn std::fmt::Display| format!("{file}: {error}");
@@ -103,11 +105,11 @@ fn plays(scripts: &Path) -> Result<BTreeSet<(String, String)>, String> {
         let modes = script.get("modes").and_then(Value::as_array);
         for mode in ["embedded", "thin"] {
             if modes.is_none_or(|modes| modes.iter().any(|one| one == mode)) {
-                plays.insert((name.to_owned(), mode.to_owned()));
+                cases.insert((name.to_owned(), mode.to_owned()));
             }
         }
     }
-    Ok(plays)
+    Ok(cases)
 }
 
 fn names(folder: &Path) -> Result<Vec<String>, String> {
@@ -120,11 +122,11 @@ fn names(folder: &Path) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Has one language replay the scripts.
-fn replay(runner: &Path, scripts: &Path, patience: Duration) -> Result<Told, String> {
-    let until = Instant::now() + patience;
+/// Runs the scripts with one language's runner.
+fn run_scripts(runner: &Path, scripts: &Path, timeout: Duration) -> Result<Report, String> {
+    let deadline = Instant::now() + timeout;
     let failed = |error| format!("{}: {error}", runner.display());
-    // In a group of its own, so that all it starts can be ended with it.
+    // A separate process group allows killing the runner with its children.
     let mut child = Command::new(runner)
         .arg(scripts)
         .stdin(Stdio::null())
@@ -132,51 +134,51 @@ fn replay(runner: &Path, scripts: &Path, patience: Duration) -> Result<Told, Str
         .process_group(0)
         .spawn()
         .map_err(failed)?;
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let output = child.stdout.take().ok_or("a runner has no output")?;
     std::thread::spawn(move || {
         let lines = BufReader::new(output).lines().map_while(Result::ok);
-        lines.map(|line| tell.send(line)).take_while(Result::is_ok).for_each(drop);
+        lines.map(|line| sender.send(line)).take_while(Result::is_ok).for_each(drop);
     });
-    let (mut result, mut last) = (Told::default(), String::new());
+    let (mut result, mut last) = (Report::default(), String::new());
     loop {
-        match told.recv_timeout(until.saturating_duration_since(Instant::now())) {
+        match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(line) => {
                 eprintln!("{}: {line}", runner.file_name().unwrap_or_default().display());
-                result.hear(&line);
+                result.record_line(&line);
                 last = line;
             }
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
-                end(&mut child)?;
-                result.remarks.push(format!("FAILED: not done after {} s", patience.as_secs()));
-                result.broken = true;
+                kill_group(&mut child)?;
+                result.messages.push(format!("FAILED: timed out after {} s", timeout.as_secs()));
+                result.runner_failed = true;
                 return Ok(result);
             }
         }
     }
     let status = child.wait().map_err(failed)?;
     match status.code() {
-        Some(SKIPPED) => result.absent = Some(last),
+        Some(SKIPPED) => result.skip_reason = Some(last),
         Some(0) => {}
         Some(1) if result.count(Outcome::Failed) > 0 => {}
         _ => {
-            result.remarks.push(format!("FAILED: it ended with {status}: {last}"));
-            result.broken = true;
+            result.messages.push(format!("FAILED: the runner exited with {status}: {last}"));
+            result.runner_failed = true;
         }
     }
     Ok(result)
 }
 
-fn end(child: &mut Child) -> Result<(), String> {
+fn kill_group(child: &mut Child) -> Result<(), String> {
     let group = i32::try_from(child.id()).map_err(|error| error.to_string())?;
     killpg(Pid::from_raw(group), Signal::SIGKILL).map_err(|error| error.to_string())?;
     child.wait().map(drop).map_err(|error| error.to_string())
 }
 
-impl Told {
-    /// Takes in one line of a runner.
-    fn hear(&mut self, line: &str) {
+impl Report {
+    /// Records one line of runner output.
+    fn record_line(&mut self, line: &str) {
         let mut words = line.split([' ', ':']);
         let outcome = match words.next() {
             Some("ok") => Outcome::Passed,
@@ -187,20 +189,20 @@ impl Told {
         if let (Some(name), Some(mode)) = (words.next(), words.next()) {
             self.outcomes.insert((name.to_owned(), mode.to_owned()), outcome);
             if outcome != Outcome::Passed {
-                self.remarks.push(line.to_owned());
+                self.messages.push(line.to_owned());
             }
         }
     }
 
-    /// What it said nothing of has failed.
-    fn complete(&mut self, plays: &BTreeSet<(String, String)>) {
-        if self.absent.is_some() {
+    /// Marks cases without a result as failed.
+    fn fail_missing(&mut self, cases: &BTreeSet<(String, String)>) {
+        if self.skip_reason.is_some() {
             return;
         }
-        for play in plays {
-            if !self.outcomes.contains_key(play) {
-                self.outcomes.insert(play.clone(), Outcome::Failed);
-                self.remarks.push(format!("FAILED {} {}: nothing was said of it", play.0, play.1));
+        for case in cases {
+            if !self.outcomes.contains_key(case) {
+                self.outcomes.insert(case.clone(), Outcome::Failed);
+                self.messages.push(format!("FAILED {} {}: no result", case.0, case.1));
             }
         }
     }
@@ -209,11 +211,11 @@ impl Told {
         self.outcomes.values().filter(|one| **one == outcome).count()
     }
 
-    /// How a script came out in all its modes: as badly as in the worst.
-    fn of(&self, script: &str) -> &'static str {
-        let of_it = self.outcomes.iter().filter(|((name, _), _)| name == script);
-        match of_it.map(|(_, outcome)| *outcome).max() {
-            _ if self.absent.is_some() => "-",
+    /// A script's worst outcome across its modes.
+    fn summary(&self, script: &str) -> &'static str {
+        let outcomes = self.outcomes.iter().filter(|((name, _), _)| name == script);
+        match outcomes.map(|(_, outcome)| *outcome).max() {
+            _ if self.skip_reason.is_some() => "-",
             Some(Outcome::Passed) => "ok",
             Some(Outcome::Skipped) | None => "-",
             Some(Outcome::Failed) => "FAILED",
@@ -221,34 +223,34 @@ impl Told {
     }
 }
 
-fn print(plays: &BTreeSet<(String, String)>, all: &[(String, Told)]) {
-    let scripts: BTreeSet<&str> = plays.iter().map(|(name, _)| name.as_str()).collect();
+fn print(cases: &BTreeSet<(String, String)>, reports: &[(String, Report)]) {
+    let scripts: BTreeSet<&str> = cases.iter().map(|(name, _)| name.as_str()).collect();
     let first = scripts.iter().map(|name| name.len()).max().unwrap_or(0);
     let row = |name: &str, cells: &mut dyn Iterator<Item = String>| {
         let cells =
-            cells.zip(all).map(|(cell, (name, _))| format!("{cell:>0$}", name.len().max(6)));
+            cells.zip(reports).map(|(cell, (name, _))| format!("{cell:>0$}", name.len().max(6)));
         println!("{name:first$}  {}", cells.collect::<Vec<_>>().join("  "));
     };
     println!();
-    row("", &mut all.iter().map(|(language, _)| language.clone()));
+    row("", &mut reports.iter().map(|(language, _)| language.clone()));
     for script in scripts {
-        row(script, &mut all.iter().map(|(_, told)| told.of(script).to_owned()));
+        row(script, &mut reports.iter().map(|(_, report)| report.summary(script).to_owned()));
     }
     for (name, outcome) in
         [("passed", Outcome::Passed), ("failed", Outcome::Failed), ("skipped", Outcome::Skipped)]
     {
-        let count = |told: &Told| match told.absent {
+        let count = |report: &Report| match report.skip_reason {
             Some(_) => "-".to_owned(),
-            None => told.count(outcome).to_string(),
+            None => report.count(outcome).to_string(),
         };
-        row(name, &mut all.iter().map(|(_, told)| count(told)));
+        row(name, &mut reports.iter().map(|(_, report)| count(report)));
     }
     println!();
-    for (language, told) in all {
-        if let Some(reason) = &told.absent {
+    for (language, report) in reports {
+        if let Some(reason) = &report.skip_reason {
             println!("{language}: skipped: {reason}");
             continue;
         }
-        told.remarks.iter().for_each(|remark| println!("{language}: {remark}"));
+        report.messages.iter().for_each(|message| println!("{language}: {message}"));
     }
 }

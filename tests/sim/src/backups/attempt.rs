@@ -14,13 +14,13 @@ use kvcore::api::{
     BackupInfo, BackupOptions, Client, ClientOptions, Destination, Error, Kind, Progress,
 };
 
-use crate::clients::CALL;
+use crate::clients::CALL_TIMEOUT;
 use crate::machine::{self, HostId};
-use crate::nodes::{Seat, address};
-use crate::scenario::wait;
+use crate::nodes::{NodeSlot, address};
+use crate::scenario::wait_until;
 
 /// How long a backup may take to complete or fail.
-const LONGEST: Duration = Duration::from_secs(60);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One backup to take.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ impl Outcome {
 }
 
 /// The result of an attempt.
-pub struct Ended {
+pub struct AttemptResult {
     pub outcome: Outcome,
     /// Whether the last progress report had all partitions.
     pub copied: bool,
@@ -65,12 +65,12 @@ pub struct Ended {
     pub to_file: bool,
 }
 
-/// What the threads of a backup report. Never lock it while blocking: the thread may be killed there.
+/// State shared with the threads of a backup. Never lock it while blocking: the thread may be killed there.
 #[derive(Clone, Default)]
-struct Report(Arc<Mutex<Reported>>);
+struct Report(Arc<Mutex<ReportState>>);
 
 #[derive(Default)]
-struct Reported {
+struct ReportState {
     result: Option<Result<BackupInfo, Error>>,
     copied: bool,
     stream: Vec<u8>,
@@ -88,32 +88,40 @@ impl Write for Report {
 
 impl Attempt {
     /// Runs the backup in a thin client until it ends.
-    pub fn run(&self) -> Result<Ended, String> {
+    pub fn run(&self) -> Result<AttemptResult, String> {
         let part = self.disk.map(|host| format!("{}.part", path(host)));
         let has_part = || part.as_ref().is_some_and(|part| Path::new(part).exists());
         let (report, had_part) = (Report::default(), has_part());
-        let options = ClientOptions { timeout: CALL, connect_timeout: CALL, ..Default::default() };
+        let options = ClientOptions {
+            timeout: CALL_TIMEOUT,
+            connect_timeout: CALL_TIMEOUT,
+            ..Default::default()
+        };
         let endpoint = address(self.coordinator);
         self.spawn(0, &report, move || Client::connect(&endpoint, options).wait());
         // The writer thread outlives a cancelled backup, and shares the report until it ends.
-        wait(LONGEST, || match Arc::strong_count(&report.0) {
-            1 => Ok(()),
-            _ => Err("the backup has not ended".into()),
+        wait_until(BACKUP_TIMEOUT, "the backup has not ended", || {
+            Arc::strong_count(&report.0) == 1
         })?;
-        let ended = self.collect(&report)?;
+        let result = self.collect(&report)?;
         match has_part() && !had_part {
-            true => Err(format!("the .part file remains after {:?}", ended.outcome)),
-            false => Ok(ended),
+            true => Err(format!("the .part file remains after {:?}", result.outcome)),
+            false => Ok(result),
         }
     }
 
     /// Runs the backup in the process of the coordinator, and kills that process or cuts its power after a time.
-    pub fn kill(&self, seat: &mut Seat, after: Duration, power: bool) -> Result<Ended, String> {
-        let (report, node) = (Report::default(), seat.node().ok_or("the node is not up")?);
+    pub fn kill(
+        &self,
+        slot: &mut NodeSlot,
+        after: Duration,
+        cut_power: bool,
+    ) -> Result<AttemptResult, String> {
+        let (report, node) = (Report::default(), slot.node().ok_or("the node is not up")?);
         let used = node.clone();
-        self.spawn(seat.host(), &report, move || used.client());
+        self.spawn(slot.host(), &report, move || used.client());
         sleep_until(self.start + after);
-        // A node that has just left the cluster closes itself. `Closed` is expected of that one alone.
+        // `Closed` is expected only if the node has just left the cluster, because it then closes itself.
         let refused = matches!(&report.0.lock().unwrap().result, Some(Err(error)) if error.kind() == Kind::Closed);
         if refused && node.client().is_err() {
             report.0.lock().unwrap().result =
@@ -121,10 +129,10 @@ impl Attempt {
         }
         // Dropping the last handle would wait for the node's threads.
         std::mem::forget(node);
-        if power {
-            seat.cut_power(false)
+        if cut_power {
+            slot.cut_power(false)
         } else {
-            seat.kill()
+            slot.kill()
         }
         self.collect(&report)
     }
@@ -162,8 +170,8 @@ impl Attempt {
     }
 
     /// Takes the result and the output of a backup that no longer runs.
-    fn collect(&self, report: &Report) -> Result<Ended, String> {
-        let Reported { result, copied, stream } = std::mem::take(&mut *report.0.lock().unwrap());
+    fn collect(&self, report: &Report) -> Result<AttemptResult, String> {
+        let ReportState { result, copied, stream } = std::mem::take(&mut *report.0.lock().unwrap());
         let cancelled = self.cancel_after.is_some();
         let outcome = match result {
             None => Outcome::Killed,
@@ -173,7 +181,7 @@ impl Attempt {
             Some(Err(error)) => return Err(format!("an unexpected error: {error:?}")),
         };
         let output = self.disk.map_or(Some(stream), take_file);
-        Ok(Ended { outcome, copied, output, to_file: self.disk.is_some() })
+        Ok(AttemptResult { outcome, copied, output, to_file: self.disk.is_some() })
     }
 }
 

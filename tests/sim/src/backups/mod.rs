@@ -4,7 +4,8 @@
 //! - [`output`] decodes what an attempt wrote, and checks that against its result.
 //! - [`restore`] restores a backup into a new cluster, and compares the two.
 //!
-//! A backup starts with each burst of the bank workload, so that its cut overlaps the commits of transfers.
+//! A backup starts with each burst of the bank workload, so that its cut (the point at which the nodes take their
+//! read views) overlaps the commits of transfers.
 
 mod attempt;
 mod output;
@@ -22,22 +23,22 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 
-use self::attempt::{Attempt, Ended, sleep_until};
+use self::attempt::{Attempt, AttemptResult, sleep_until};
 use self::output::Backup;
-use crate::clients::rest;
+use crate::clients::sleep_if_idle;
 use crate::machine::{self, HostId};
-use crate::nodes::{NodeHandle, Seat};
-use crate::scenario::{MOST_HOSTS, wait};
+use crate::nodes::{NodeHandle, NodeSlot, occupied_hosts};
+use crate::scenario::{MAX_HOSTS, wait};
 use crate::transactions::{BURST, Bank, gauge_is_zero};
 
 /// The host of the restored node.
-pub const HOST: HostId = MOST_HOSTS + 1;
+pub const HOST: HostId = MAX_HOSTS + 1;
 /// How long before a burst the client of a backup connects.
-const LEAD: Duration = Duration::from_millis(150);
+const CONNECT_LEAD_TIME: Duration = Duration::from_millis(150);
 /// The delay that is added to one link of the coordinating node, so that the views are taken at different times.
 const SKEW: Range<Duration> = Duration::from_millis(20)..Duration::from_millis(60);
 /// About how long a backup takes without faults.
-const USUAL: Duration = Duration::from_millis(12);
+const TYPICAL_DURATION: Duration = Duration::from_millis(12);
 /// How long nodes may hold the views of a killed backup: their expiry of 30 s, and a margin.
 const VIEW_EXPIRY: Duration = Duration::from_secs(40);
 const DURING_FAULTS: &str = "completed during faults";
@@ -50,17 +51,23 @@ pub struct Backups {
     workload: Option<Workload>,
     random: SmallRng,
     /// The killed backup, until it is checked.
-    killed: Option<(Attempt, Result<Ended, String>)>,
+    killed: Option<(Attempt, Result<AttemptResult, String>)>,
     /// The disk on which it may have left a `.part` file.
     disk: HostId,
 }
 
 impl Backups {
     /// Starts to take backups. Without `faults`, no link is delayed.
-    pub fn start(seats: &[Seat], client: Client, bank: Bank, seed: u64, faults: bool) -> Backups {
+    pub fn start(
+        slots: &[NodeSlot],
+        client: Client,
+        bank: Bank,
+        seed: u64,
+        faults: bool,
+    ) -> Backups {
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(48));
         let mut workload = Workload {
-            nodes: seats.iter().map(Seat::handle).collect(),
+            nodes: slots.iter().map(NodeSlot::handle).collect(),
             client,
             bank,
             random: SmallRng::from_rng(&mut random),
@@ -79,18 +86,22 @@ impl Backups {
     }
 
     /// Starts a backup in the process of a node, kills that node during it, and restarts the node. The other nodes must then
-    /// resume writes without being told.
-    pub fn kill_one(&mut self, seats: &mut [Seat]) {
-        let members: Vec<HostId> = seats.iter().filter(|seat| seat.taken).map(Seat::host).collect();
-        let up = seats.iter_mut().filter(|seat| seat.node().is_some());
-        let Some(seat) = up.choose(&mut self.random) else { return };
-        self.disk = seat.host();
+    /// resume writes on their own.
+    pub fn kill_one(&mut self, slots: &mut [NodeSlot]) {
+        let members = occupied_hosts(slots);
+        let up = slots.iter_mut().filter(|slot| slot.node().is_some());
+        let Some(slot) = up.choose(&mut self.random) else { return };
+        self.disk = slot.host();
         machine::heal_disk(self.disk);
-        let (coordinator, start) = (seat.host(), machine::elapsed());
+        let (coordinator, start) = (slot.host(), machine::elapsed());
         let attempt = Attempt { coordinator, start, disk: Some(self.disk), cancel_after: None };
-        let ended = attempt.kill(seat, USUAL.mul_f64(self.random.random()), self.random.random());
-        seat.start(&members);
-        self.killed = Some((attempt, ended));
+        let result = attempt.kill(
+            slot,
+            TYPICAL_DURATION.mul_f64(self.random.random()),
+            self.random.random(),
+        );
+        slot.start(&members);
+        self.killed = Some((attempt, result));
     }
 
     /// Starts no further backup. Does not wait.
@@ -106,18 +117,20 @@ impl Backups {
     /// Waits for the last backup, and returns the first violation.
     pub fn join(&mut self) -> Result<(), String> {
         let (killed, workload) = (self.killed.take(), self.joined());
-        if let Some(why) = workload.violation.take() {
-            return Err(format!("backup: {why}"));
+        if let Some(reason) = workload.violation.take() {
+            return Err(format!("backup: {reason}"));
         }
-        let Some((attempt, ended)) = killed else { return Ok(()) };
-        let checked = workload.check(&attempt, ended, DURING_FAULTS);
-        checked.map(drop).map_err(|why| format!("killed backup: {why}"))
+        let Some((attempt, result)) = killed else { return Ok(()) };
+        let checked = workload.check(&attempt, result, DURING_FAULTS);
+        checked.map(drop).map_err(|reason| format!("killed backup: {reason}"))
     }
 
     /// Requires a backup of the healthy cluster to succeed, with the destination of the killed one.
     pub fn check_after_healing(&mut self) -> Result<(), String> {
         let disk = self.disk;
-        self.joined().after_healing(disk).map_err(|why| format!("backup after healing: {why}"))
+        self.joined()
+            .after_healing(disk)
+            .map_err(|reason| format!("backup after healing: {reason}"))
     }
 
     /// Restores the last backup that was completed during the faults, or else the one after healing. `highest` is the last
@@ -126,7 +139,8 @@ impl Backups {
         let workload = self.joined();
         let backup = workload.latest.take().ok_or("there is no backup to restore")?;
         let name = if online { "online" } else { "offline" };
-        restore::check(&backup, online, highest).map_err(|why| format!("{name} restore: {why}"))?;
+        restore::check(&backup, online, highest)
+            .map_err(|reason| format!("{name} restore: {reason}"))?;
         workload.count(&format!("restored {name}"));
         Ok(())
     }
@@ -138,9 +152,9 @@ impl Backups {
 }
 
 /// Waits until no node holds a view for a backup.
-pub fn check_views_released(seats: &[Seat]) -> Result<(), String> {
+pub fn check_views_released(slots: &[NodeSlot]) -> Result<(), String> {
     wait(VIEW_EXPIRY, || {
-        gauge_is_zero(seats, "distkv_backups_in_progress")
+        gauge_is_zero(slots, "distkv_backups_in_progress")
             // Collecting metrics is expensive.
             .inspect_err(|_| thread::sleep(Duration::from_secs(2)))
     })
@@ -161,17 +175,20 @@ struct Workload {
 impl Workload {
     fn repeat(&mut self, stopped: &AtomicBool, faults: bool) -> Result<(), String> {
         loop {
-            rest();
-            let burst = Bank::next_burst(machine::elapsed() + LEAD);
+            sleep_if_idle();
+            let burst = Bank::next_burst(machine::elapsed() + CONNECT_LEAD_TIME);
             // In steps, so that stopping does not prolong the run.
-            while !stopped.load(Ordering::Relaxed) && machine::elapsed() + LEAD < burst {
-                sleep_until((burst - LEAD).min(machine::elapsed() + LEAD));
+            while !stopped.load(Ordering::Relaxed) && machine::elapsed() + CONNECT_LEAD_TIME < burst
+            {
+                sleep_until(
+                    (burst - CONNECT_LEAD_TIME).min(machine::elapsed() + CONNECT_LEAD_TIME),
+                );
             }
             if stopped.load(Ordering::Relaxed) {
                 return Ok(());
             }
             let Some((attempt, transfers)) = self.draw(burst, faults) else { continue };
-            let ended = thread::scope(|scope| {
+            let result = thread::scope(|scope| {
                 let backup = scope.spawn(|| attempt.run());
                 sleep_until(transfers.start);
                 while machine::elapsed() < transfers.end {
@@ -180,7 +197,7 @@ impl Workload {
                 backup.join().unwrap()
             });
             let name = if faults { DURING_FAULTS } else { "completed without faults" };
-            if let Ok(backup) = self.check(&attempt, ended, name)? {
+            if let Ok(backup) = self.check(&attempt, result, name)? {
                 self.latest = Some(backup);
             }
         }
@@ -192,7 +209,7 @@ impl Workload {
         let random = &mut self.random;
         let (&coordinator, others) = up.split_first()?;
         let other = *others.choose(random)?;
-        let (mut start, mut duration) = (burst + BURST.mul_f64(random.random()), USUAL);
+        let (mut start, mut duration) = (burst + BURST.mul_f64(random.random()), TYPICAL_DURATION);
         let mut transfers = Range::default();
         if faults && random.random_bool(0.4) {
             // The leader lookup takes one delay. The other node then takes its view one delay after the rest.
@@ -216,7 +233,7 @@ impl Workload {
             let attempt = Attempt { coordinator, start, disk: Some(disk), cancel_after: None };
             match self.check(&attempt, attempt.run(), "completed after healing")? {
                 Ok(backup) => break backup,
-                Err(why) if machine::elapsed() > deadline => return Err(why),
+                Err(reason) if machine::elapsed() > deadline => return Err(reason),
                 Err(_) => {}
             }
         };
@@ -224,33 +241,33 @@ impl Workload {
         Ok(())
     }
 
-    /// Checks an attempt, and counts it under `name` if it left a backup. The outer error is a violation; the inner one says
+    /// Checks an attempt, and counts it under `name` if it left a backup. The outer error is a violation; the inner one explains
     /// why there is no backup.
     fn check(
         &mut self,
         attempt: &Attempt,
-        ended: Result<Ended, String>,
+        result: Result<AttemptResult, String>,
         name: &str,
     ) -> Result<Result<Backup, String>, String> {
-        let in_attempt = |why| format!("{why}, in {attempt:?}");
+        let in_attempt = |reason| format!("{reason}, in {attempt:?}");
         self.count("attempts");
-        let ended = ended.map_err(in_attempt)?;
-        let Some(backup) = output::check(&ended).map_err(in_attempt)? else {
-            self.count(ended.outcome.name());
-            return Ok(Err(format!("{:?}", ended.outcome)));
+        let result = result.map_err(in_attempt)?;
+        let Some(backup) = output::check(&result).map_err(in_attempt)? else {
+            self.count(result.outcome.name());
+            return Ok(Err(format!("{:?}", result.outcome)));
         };
         self.bank.audit(backup.pairs(), attempt.start).map_err(in_attempt)?;
         self.count(name);
         Ok(Ok(backup))
     }
 
-    /// In the order of their node ids. A new thin client asks the first one to coordinate, whichever it connected to.
+    /// Sorted by node id. A new thin client uses the first as coordinator, whichever node it connected to.
     fn hosts_up(&self) -> Vec<HostId> {
         let up = self.nodes.iter().filter_map(|handle| Some((handle.node()?.id(), handle.host)));
         up.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
-    fn count(&mut self, what: &str) {
-        *self.counts.entry(what.into()).or_default() += 1;
+    fn count(&mut self, name: &str) {
+        *self.counts.entry(name.into()).or_default() += 1;
     }
 }

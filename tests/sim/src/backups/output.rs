@@ -6,7 +6,7 @@ use std::io::Cursor;
 use kvcore::api::{BackupInfo, Bytes, Error, Revision, Source};
 use kvcore::backup::Reader;
 
-use super::attempt::{Ended, Outcome};
+use super::attempt::{AttemptResult, Outcome};
 
 /// The record of one key.
 #[derive(Debug, PartialEq)]
@@ -50,12 +50,12 @@ pub fn stream(bytes: &[u8]) -> Source {
 
 /// Checks that the output verifies if and only if the backup completed, and returns it then. An interruption after the last
 /// block may come too late to stop the backup.
-pub fn check(ended: &Ended) -> Result<Option<Backup>, String> {
-    let outcome = &ended.outcome;
-    let backup = match (ended.output.as_deref().map(Backup::decode), outcome) {
+pub fn check(result: &AttemptResult) -> Result<Option<Backup>, String> {
+    let outcome = &result.outcome;
+    let backup = match (result.output.as_deref().map(Backup::decode), outcome) {
         (Some(Ok(backup)), _) => backup,
         (None, Outcome::Completed(_)) => return Err("a completed backup has no file".into()),
-        (Some(Err(error)), _) if ended.to_file || matches!(outcome, Outcome::Completed(_)) => {
+        (Some(Err(error)), _) if result.to_file || matches!(outcome, Outcome::Completed(_)) => {
             return Err(format!("the output does not verify after {outcome:?}: {error}"));
         }
         _ => return Ok(None),
@@ -65,7 +65,7 @@ pub fn check(ended: &Ended) -> Result<Option<Backup>, String> {
     }
     match outcome {
         Outcome::Completed(info) if *info == backup.info => Ok(Some(backup)),
-        Outcome::Cancelled | Outcome::Killed if ended.copied => Ok(Some(backup)),
+        Outcome::Cancelled | Outcome::Killed if result.copied => Ok(Some(backup)),
         _ => Err(format!("the output verifies as {:?} after {outcome:?}", backup.info)),
     }
 }

@@ -8,20 +8,20 @@ use kvcore::api::{self, CallOptions, Client, Error, RestoreOptions, Revision, Sc
 use super::HOST;
 use super::attempt::path;
 use super::output::{Backup, stream};
-use crate::clients::keys;
-use crate::nodes::{Seat, data_dir};
-use crate::scenario::wait;
+use crate::clients::{keys, scan_all};
+use crate::nodes::{NodeSlot, data_dir};
+use crate::scenario::wait_until;
 use crate::transactions::Bank;
 
 /// How long the node may take to start.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Restores into a running node if `online`, and otherwise into its data directory. New revisions must be above `highest`.
 pub fn check(backup: &Backup, online: bool, highest: Revision) -> Result<(), String> {
-    let mut seat = Seat::new(HOST, None);
+    let mut slot = NodeSlot::new(HOST, None);
     let restored = if online {
         std::fs::write(path(HOST), &backup.bytes).unwrap();
-        start(&mut seat)?.restore(path(HOST).into(), RestoreOptions::default()).wait()
+        start(&mut slot)?.restore(path(HOST).into(), RestoreOptions::default()).wait()
     } else {
         api::restore(stream(&backup.bytes), data_dir(HOST).into(), RestoreOptions::default()).wait()
     };
@@ -30,8 +30,8 @@ pub fn check(backup: &Backup, online: bool, highest: Revision) -> Result<(), Str
         return Err(format!("it reports {info:?} for {:?}", backup.info));
     }
     // A completed restore is durable.
-    seat.cut_power(true);
-    let client = start(&mut seat)?;
+    slot.cut_power(true);
+    let client = start(&mut slot)?;
     compare(backup, &client)?;
     for names in keys(u64::MAX) {
         let put = client.put(names[0].clone(), "0".into(), CallOptions::default());
@@ -43,24 +43,19 @@ pub fn check(backup: &Backup, online: bool, highest: Revision) -> Result<(), Str
     Ok(())
 }
 
-fn start(seat: &mut Seat) -> Result<Client, String> {
-    seat.start(&[]);
-    wait(START, || match seat.is_down() || seat.node().is_some() {
-        true => Ok(()),
-        false => Err("the node has not started".into()),
+fn start(slot: &mut NodeSlot) -> Result<Client, String> {
+    slot.start(&[]);
+    wait_until(START_TIMEOUT, "the node has not started", || {
+        slot.is_down() || slot.node().is_some()
     })?;
-    let node = seat.node().ok_or_else(|| format!("the node has ended: {:?}", seat.ended()))?;
+    let node = slot.node().ok_or_else(|| format!("the node exited: {:?}", slot.take_exit()))?;
     Client::connect(&node.address(), Default::default()).wait().map_err(failed)
 }
 
 /// Checks the bank's total, and that the cluster has exactly the keys of the backup, except those that may have expired.
 fn compare(backup: &Backup, client: &Client) -> Result<(), String> {
-    let (scan, mut found) = (client.scan(ScanOptions::default()).map_err(failed)?, BTreeMap::new());
-    while let pairs = scan.next().wait().map_err(failed)?
-        && !pairs.is_empty()
-    {
-        found.extend(pairs.into_iter().map(|pair| (pair.key, (pair.value, pair.revision))));
-    }
+    let pairs = scan_all(client, ScanOptions::default()).map_err(failed)?.into_iter();
+    let mut found = BTreeMap::from_iter(pairs.map(|pair| (pair.key, (pair.value, pair.revision))));
     Bank::balances(found.iter().map(|(key, (value, _))| (key, value)))?;
     for (key, stored) in &backup.records {
         // When the delay or the claim of a job expires, its state is rewritten instead of deleted.

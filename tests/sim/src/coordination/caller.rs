@@ -14,14 +14,14 @@ use rand::rngs::SmallRng;
 use super::Shared;
 use super::history::{Effect, GrantId, Lifetime, Read, Write, WriteId};
 use super::lifetimes::earliest_expiry;
-use crate::clients::CALL;
+use crate::clients::{CALL_TIMEOUT, with_timeout};
 use crate::machine;
 use crate::transactions::{Key, Outcome, bytes, outcome, text, until_burst};
 
 /// How often a holder calls `is_lost` while it waits for a call.
-const SAMPLE: Duration = Duration::from_millis(50);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What to do to a key.
+/// A write to one key.
 #[derive(Clone, Copy)]
 pub enum Action {
     Put,
@@ -68,9 +68,9 @@ impl<'a> Caller<'a> {
         Caller { shared, client, random, held: None, fence: None }
     }
 
-    /// Sleeps until one of the next `most` bursts of the transaction workloads, during which most faults begin.
-    pub fn pause(&mut self, most: u32) {
-        for _ in 0..self.random.random_range(1..=most) {
+    /// Sleeps until one of the next `max` bursts of the transaction workloads, during which most faults begin.
+    pub fn pause(&mut self, max: u32) {
+        for _ in 0..self.random.random_range(1..=max) {
             thread::sleep(until_burst() + Duration::from_millis(3).mul_f64(self.random.random()));
             self.sample();
         }
@@ -94,7 +94,7 @@ impl<'a> Caller<'a> {
     /// # Panics
     /// If it fails with an error that neither a fault nor the end of a lease or lock explains.
     pub fn wait<T: Send + 'static>(&self, call: Op<T>) -> Result<T> {
-        while self.held.is_some() && !call.is_ready_within(SAMPLE)? {
+        while self.held.is_some() && !call.is_ready_within(SAMPLE_INTERVAL)? {
             self.sample();
         }
         let result = call.wait();
@@ -211,7 +211,7 @@ impl<'a> Caller<'a> {
             match &results {
                 Ok(Some(results)) => self.record_result(*id, &results[index]),
                 Ok(None) => self.shared.history().writes[*id].outcome = Outcome::Aborted,
-                Err(error) => self.record_result(*id, &Err(error.again())),
+                Err(error) => self.record_result(*id, &Err(error.duplicate())),
             }
         }
         ids
@@ -255,7 +255,7 @@ impl<'a> Caller<'a> {
 }
 
 pub fn options() -> CallOptions {
-    CallOptions { timeout: Some(CALL), ..CallOptions::default() }
+    with_timeout(CALL_TIMEOUT)
 }
 
 pub fn decode(value: &Bytes) -> WriteId {

@@ -12,12 +12,12 @@ use rand::rngs::SmallRng;
 use super::caller::{Action, Caller, decode, options};
 use super::history::{Read, WriteId};
 use super::{PREFIX, Shared};
-use crate::clients::{connect, rest};
+use crate::clients::{connect, sleep_if_idle};
 use crate::machine;
 use crate::nodes::nearest_consistency;
 use crate::transactions::{Outcome, bytes, key};
 
-/// So many keys are read again in later rounds, during which leaders may change.
+/// The number of keys that are read again in later rounds, during which leaders may change.
 const RECENT: usize = 2;
 
 pub fn run(shared: &Arc<Shared>, random: SmallRng) {
@@ -25,7 +25,7 @@ pub fn run(shared: &Arc<Shared>, random: SmallRng) {
     let committed = |id: WriteId| shared.history().writes[id].outcome == Outcome::Committed;
     let mut recent = VecDeque::new();
     for number in (0..).take_while(|_| !shared.is_stopped()) {
-        rest();
+        sleep_if_idle();
         caller.pause(2);
         let key = key(&format!("{PREFIX}deadline "), number);
         let ttl = Duration::from_millis(caller.random.random_range(20..400));
@@ -37,18 +37,18 @@ pub fn run(shared: &Arc<Shared>, random: SmallRng) {
         if committed(id) {
             thread::sleep(deadline.saturating_sub(machine::elapsed()));
             for _ in 0..2 {
-                look(&mut caller, id);
+                read_key(&mut caller, id);
                 thread::sleep(Duration::from_millis(caller.random.random_range(0..20)));
             }
             recent.push_front(id);
             recent.truncate(RECENT);
         }
-        recent.iter().for_each(|id| look(&mut caller, *id));
+        recent.iter().for_each(|id| read_key(&mut caller, *id));
     }
 }
 
 /// Reads the key of an acknowledged put through a random read path.
-fn look(caller: &mut Caller, id: WriteId) {
+fn read_key(caller: &mut Caller, id: WriteId) {
     let (key, invoked) = (caller.shared.history().writes[id].key.clone(), machine::elapsed());
     let options = match caller.random.random_range(0..3) {
         0 => CallOptions { consistency: Consistency::Lease, ..options() },

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::history::{Effect, Event, History, State, Watched, Write, by_key};
+use super::history::{Effect, Event, History, State, WatchHistory, Write, by_key};
 use crate::transactions::Outcome;
 
 /// Checks all watches against the writes and against `last`, the final state.
 ///
 /// # Errors
-/// The first anomaly. An event that is still on its way counts as missing.
+/// The first anomaly. An event that is still in flight counts as missing.
 pub fn check(history: &History, last: &State) -> Result<(), String> {
     let changes = history.changes();
     let watches: Vec<_> = history.watches.iter().map(|watch| by_key(&watch.events)).collect();
@@ -20,7 +20,7 @@ pub fn check(history: &History, last: &State) -> Result<(), String> {
     for key in keys {
         let events = changes.get(key).map_or(&[][..], Vec::as_slice);
         let log = Log { history, key, events };
-        log.check().map_err(|why| format!("`{key}`: {why}"))?;
+        log.check().map_err(|reason| format!("`{key}`: {reason}"))?;
         let (value, stored) = (events.last().and_then(|event| event.value), last.get(key).copied());
         if value != stored {
             return Err(format!(
@@ -30,10 +30,13 @@ pub fn check(history: &History, last: &State) -> Result<(), String> {
         for (index, watch) in history.watches.iter().enumerate().skip(1) {
             let seen = watches[index].get(key).map_or(&[][..], Vec::as_slice);
             log.check_watch(watch, seen)
-                .map_err(|why| format!("`{key}` in watch {index}: {why}"))?;
+                .map_err(|reason| format!("`{key}` in watch {index}: {reason}"))?;
         }
     }
-    history.rejected_cursor.as_ref().map_or(Ok(()), |why| Err(format!("cannot resume: {why}")))
+    history
+        .rejected_cursor
+        .as_ref()
+        .map_or(Ok(()), |reason| Err(format!("cannot resume: {reason}")))
 }
 
 /// The events of one key in the reference watch.
@@ -107,7 +110,7 @@ impl Log<'_> {
     }
 
     /// Checks that another watch saw a contiguous part of the events, which begins and ends where it must.
-    fn check_watch(&self, watch: &Watched, seen: &[&Event]) -> Result<(), String> {
+    fn check_watch(&self, watch: &WatchHistory, seen: &[&Event]) -> Result<(), String> {
         let same =
             |one: &Event, other: &Event| (one.value, one.revision) == (other.value, other.revision);
         let absent_at =
@@ -184,7 +187,7 @@ mod tests {
                 indexes.iter().map(|index| history.watches[0].events[*index].clone()).collect();
             let synced = before_marker.map(|count| (count, second(27)));
             let (invoked, opened) = (second(25), second(26));
-            history.watches.push(Watched {
+            history.watches.push(WatchHistory {
                 initial: true,
                 invoked,
                 opened,

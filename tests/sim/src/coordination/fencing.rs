@@ -108,12 +108,7 @@ mod tests {
         let after_read = |revision| {
             check_changed(|history| {
                 history.writes[0].outcome = Outcome::Unknown;
-                history.reads.push(Read {
-                    key: "k".into(),
-                    invoked: second(21),
-                    value: None,
-                    revision,
-                });
+                history.read(None, revision, 21);
             })
         };
         assert_eq!(after_read(1), Ok(()));

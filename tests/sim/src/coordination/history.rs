@@ -109,7 +109,7 @@ pub struct Event {
 
 /// One watch, including its continuations from a cursor.
 #[derive(Clone, Debug, Default)]
-pub struct Watched {
+pub struct WatchHistory {
     pub initial: bool,
     pub invoked: Duration,
     pub opened: Duration,
@@ -126,7 +126,7 @@ pub struct History {
     pub grants: Vec<Grant>,
     pub reads: Vec<Read>,
     /// The first is the reference watch, which is opened before all writes and never closed.
-    pub watches: Vec<Watched>,
+    pub watches: Vec<WatchHistory>,
     pub resumes: usize,
     /// The error of the first watch that could not be resumed.
     pub rejected_cursor: Option<String>,
@@ -165,9 +165,14 @@ impl History {
         &mut self.writes[id]
     }
 
+    /// Adds a read of the key `k`.
+    pub fn read(&mut self, value: Option<WriteId>, revision: Revision, invoked: u64) {
+        self.reads.push(Read { key: "k".into(), invoked: second(invoked), value, revision });
+    }
+
     /// Adds an event of the key `k` to the reference watch.
     pub fn emit(&mut self, value: Option<WriteId>, received: u64) {
-        self.watches.resize(self.watches.len().max(1), Watched::default());
+        self.watches.resize(self.watches.len().max(1), WatchHistory::default());
         let events = &mut self.watches[0].events;
         let revision = events.len() as u64 + 1;
         events.push(Event { key: "k".into(), value, revision, received: second(received) });

@@ -16,7 +16,7 @@ use super::caller::{Action, Caller, Held, options};
 use super::history::{Grant, GrantId};
 use super::lifetimes::earliest_expiry;
 use super::{PREFIX, Shared};
-use crate::clients::{connect, rest};
+use crate::clients::{connect, sleep_if_idle};
 use crate::machine;
 use crate::nodes::{PLAIN_PARTITION, partition};
 use crate::transactions::{Key, bytes, key, subset};
@@ -24,7 +24,7 @@ use crate::transactions::{Key, bytes, key, subset};
 /// Shorter than most faults, and often longer than a leader change.
 const TTL: Range<Duration> = Duration::from_millis(600)..Duration::from_millis(2500);
 /// After this share of its TTL without a renewal, a lock counts as lost and its own holder releases it.
-const RELIABLE: f64 = 0.99;
+const SAFE_TTL_FRACTION: f64 = 0.99;
 /// How long a client waits for the lock.
 const WAIT: Duration = Duration::from_secs(3);
 /// The longest time between a revocation and the writes that race it.
@@ -59,7 +59,7 @@ fn repeat(shared: &Arc<Shared>, mut random: SmallRng, round: fn(&mut Caller, Cli
                 });
             }
         }
-        rest();
+        sleep_if_idle();
     }
 }
 
@@ -160,7 +160,7 @@ fn hold_lock(caller: &mut Caller, owner: Client) {
     options.manual_renewal = hangs;
     let Some(lock) = acquire(caller, &owner, ttl, options) else { return };
     let sampled = lock.clone();
-    let certain = (invoked, ttl.mul_f64(RELIABLE));
+    let certain = (invoked, ttl.mul_f64(SAFE_TTL_FRACTION));
     let grant = record_grant(caller, certain, Some(lock.token()), move || sampled.is_lost());
     caller.fence = Some((grant, lock.fence()));
     // One key per partition, so that the lock is in the same one or in another.

@@ -1,4 +1,4 @@
-//! Checks that keys with a TTL or lease vanish, not too early, and for good.
+//! Checks that keys with a TTL or lease expire, never early, and never reappear.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ fn describe(history: &History, write: &Write) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history::{Grant, Read, second};
+    use super::super::history::{Grant, second};
     use super::*;
     use crate::transactions::assert_rejected;
 
@@ -146,12 +146,7 @@ mod tests {
     #[test]
     fn rejects_an_expired_key_that_returns() {
         let mut history = put(TTL);
-        history.reads.push(Read {
-            key: "k".into(),
-            invoked: second(22),
-            value: Some(0),
-            revision: 1,
-        });
+        history.read(Some(0), 1, 22);
         history.writes[0].missed = Some(second(23));
         assert_eq!(check(&history), Ok(()));
         history.writes[0].missed = Some(second(21));
@@ -171,12 +166,7 @@ mod tests {
     fn rejects_a_key_after_a_revocation() {
         let read_at = |at| {
             let mut history = put(Lifetime::Lease(0));
-            history.reads.push(Read {
-                key: "k".into(),
-                invoked: second(at),
-                value: Some(0),
-                revision: 1,
-            });
+            history.read(Some(0), 1, at);
             check(&history)
         };
         assert_eq!(read_at(21), Ok(()));

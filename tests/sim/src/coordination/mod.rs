@@ -27,26 +27,27 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use self::caller::decode;
-use self::history::{History, Lifetime, State};
+use self::history::{History, Lifetime, State, Write};
 pub use self::lifetimes::earliest_expiry;
-use crate::nodes::{NodeHandle, Seat};
+use crate::clients::scan_all;
+use crate::nodes::{NodeHandle, NodeSlot};
 use crate::scenario::wait;
-use crate::transactions::{LIMIT, Outcome, text, under};
+use crate::transactions::{LIMIT, Outcome, prefix_scan, text};
 
 /// The prefix of all keys, except those of the locks themselves.
 const PREFIX: &str = "coordination ";
 /// How long a healthy cluster may take until every workload has succeeded once.
-const PROGRESS: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the threads of all workloads share.
+/// State shared by all workload threads.
 struct Shared {
     seed: u64,
     endpoints: String,
     nodes: Vec<NodeHandle>,
     history: Mutex<History>,
-    /// Tells the writers and holders to stop, and the watchers to keep their current watch.
+    /// Signals the writers and holders to stop, and the watchers to keep their current watch.
     stopped: AtomicBool,
-    /// Tells the watchers to stop.
+    /// Signals the watchers to stop.
     checked: AtomicBool,
 }
 
@@ -83,11 +84,11 @@ pub struct Coordination {
 
 impl Coordination {
     /// Opens the reference watch and starts all threads.
-    pub fn start(endpoints: &[String], seats: &[Seat], seed: u64) -> Coordination {
+    pub fn start(endpoints: &[String], slots: &[NodeSlot], seed: u64) -> Coordination {
         let shared = Arc::new(Shared {
             seed,
             endpoints: endpoints.join(","),
-            nodes: seats.iter().map(Seat::handle).collect(),
+            nodes: slots.iter().map(NodeSlot::handle).collect(),
             history: Mutex::default(),
             stopped: AtomicBool::new(false),
             checked: AtomicBool::new(false),
@@ -104,10 +105,10 @@ impl Coordination {
 
     /// Waits until everything in [`successes`] has happened at least once.
     pub fn await_progress(&self) -> Result<(), String> {
-        wait(PROGRESS, || progressed(&self.shared.history()))
+        wait(PROGRESS_TIMEOUT, || progressed(&self.shared.history()))
     }
 
-    /// Tells the workloads to stop after their current round. Does not wait.
+    /// Signals the workloads to stop after their current round. Does not wait.
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Relaxed);
     }
@@ -123,7 +124,8 @@ impl Coordination {
         })?;
         wait(LIMIT, || {
             let last = scan()?;
-            events::check(&self.shared.history(), &last).map_err(|why| format!("watch: {why}"))
+            events::check(&self.shared.history(), &last)
+                .map_err(|reason| format!("watch: {reason}"))
         })?;
         self.shared.checked.store(true, Ordering::Relaxed);
         self.watchers.drain(..).for_each(|thread| thread.join().unwrap());
@@ -146,24 +148,20 @@ impl Coordination {
             ("refused holders", refused),
         ];
         let counts = successes(&history).into_iter().chain(others);
-        counts.map(|(what, count)| (what.into(), count as u64)).collect()
+        counts.map(|(name, count)| (name.into(), count as u64)).collect()
     }
 }
 
-/// What every seed must do, so that no check passes on an empty history.
+/// Counts that must be nonzero in every seed, so that no check passes on an empty history.
 fn successes(history: &History) -> [(&'static str, usize); 6] {
-    let committed = || history.writes.iter().filter(|write| write.outcome == Outcome::Committed);
+    let committed = |filter: fn(&Write) -> bool| {
+        history.writes.iter().filter(|it| it.outcome == Outcome::Committed && filter(it)).count()
+    };
     [
-        (
-            "TTL puts",
-            committed().filter(|one| matches!(one.lifetime, Lifetime::Ttl { .. })).count(),
-        ),
-        (
-            "leased puts",
-            committed().filter(|one| matches!(one.lifetime, Lifetime::Lease(_))).count(),
-        ),
-        ("keys found expired", committed().filter(|one| one.missed.is_some()).count()),
-        ("fenced writes", committed().filter(|one| one.fence.is_some()).count()),
+        ("TTL puts", committed(|write| matches!(write.lifetime, Lifetime::Ttl { .. }))),
+        ("leased puts", committed(|write| matches!(write.lifetime, Lifetime::Lease(_)))),
+        ("keys found expired", committed(|write| write.missed.is_some())),
+        ("fenced writes", committed(|write| write.fence.is_some())),
         ("listings", history.watches.iter().filter(|watch| watch.synced.is_some()).count()),
         ("resumed watches", history.resumes),
     ]
@@ -171,18 +169,12 @@ fn successes(history: &History) -> [(&'static str, usize); 6] {
 
 fn progressed(history: &History) -> Result<(), String> {
     match successes(history).into_iter().find(|(_, count)| *count == 0) {
-        Some((what, _)) => Err(format!("there were no {what}")),
+        Some((name, _)) => Err(format!("there were no {name}")),
         None => Ok(()),
     }
 }
 
 fn scan(client: &Client) -> Result<State, Error> {
-    let scan = client.scan(under(PREFIX))?;
-    let mut state = State::new();
-    while let pairs = scan.next().wait()?
-        && !pairs.is_empty()
-    {
-        state.extend(pairs.iter().map(|pair| (text(&pair.key), decode(&pair.value))));
-    }
-    Ok(state)
+    let pairs = scan_all(client, prefix_scan(PREFIX))?;
+    Ok(pairs.iter().map(|pair| (text(&pair.key), decode(&pair.value))).collect())
 }

@@ -12,9 +12,9 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::caller::decode;
-use super::history::{Event, Watched};
+use super::history::{Event, WatchHistory};
 use super::{PREFIX, Shared};
-use crate::clients::{CALL, connect};
+use crate::clients::{CALL_TIMEOUT, connect};
 use crate::machine;
 use crate::transactions::{bytes, text};
 
@@ -73,21 +73,26 @@ impl Watcher {
     fn open(shared: &Arc<Shared>, initial: bool) -> Watcher {
         let invoked = machine::elapsed();
         let (client, watch) = subscribe(shared, initial, initial, None).unwrap();
-        let record = Watched { initial, invoked, opened: machine::elapsed(), ..Watched::default() };
+        let record = WatchHistory {
+            initial,
+            invoked,
+            opened: machine::elapsed(),
+            ..WatchHistory::default()
+        };
         let index = shared.history().watches.len();
         shared.history().watches.push(record);
         Watcher { shared: shared.clone(), index, client, watch }
     }
 
     fn resume(&mut self, cursor: String) -> Result<()> {
-        let Watched { initial, synced, .. } = self.shared.history().watches[self.index];
+        let WatchHistory { initial, synced, .. } = self.shared.history().watches[self.index];
         let mark_synced = initial && synced.is_none();
         (self.client, self.watch) = subscribe(&self.shared, initial, mark_synced, Some(cursor))?;
         self.shared.history().resumes += 1;
         Ok(())
     }
 
-    /// Takes the next event. Returns `None` once the workloads are told to stop.
+    /// Takes the next event. Returns `None` once the workloads are stopping.
     fn next(&self) -> Option<api::Event> {
         while !self.shared.is_stopped() {
             if let Some(event) = self.poll() {
@@ -133,7 +138,7 @@ fn subscribe(
         options.initial = initial;
         options.mark_synced = mark_synced;
         options.cursor.clone_from(&cursor);
-        options.timeout = Some(CALL);
+        options.timeout = Some(CALL_TIMEOUT);
         match client.watch(options).wait() {
             Ok(watch) => return Ok((client, watch)),
             Err(error) if is_expected(&error) => thread::sleep(POLL),

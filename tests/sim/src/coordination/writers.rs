@@ -11,7 +11,7 @@ use super::caller::{Action, Caller, options};
 use super::history::{Effect, Lifetime, WriteId};
 use super::lifetimes::earliest_expiry;
 use super::{PREFIX, Shared};
-use crate::clients::{connect, rest};
+use crate::clients::{connect, sleep_if_idle};
 use crate::machine;
 use crate::transactions::{Key, Outcome, bytes, key, outcome, subset};
 
@@ -44,7 +44,7 @@ pub fn changes(shared: &Arc<Shared>, random: SmallRng) {
         if repeated {
             shared.history().writes[ids[0]].effect = Effect::Nothing;
         }
-        rest();
+        sleep_if_idle();
     }
 }
 
@@ -79,7 +79,7 @@ pub fn ttls(shared: &Arc<Shared>, random: SmallRng) {
                 planned.push((deadline.saturating_sub(early), actions[0].0.clone(), id));
             }
         }
-        rest();
+        sleep_if_idle();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Declares rules on new prefixes while other clients, which do not know those rules yet, use them.
+//! Declares key group rules on new prefixes while clients without those rules in their cache use the prefixes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,12 +10,12 @@ use kvcore::api::{CallOptions, Change, Changed, Client, Error, Kind, Result, Wat
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-use super::prefix::{History, Watched};
-use super::{Counts, FINISH, Tasks, allowed, options};
-use crate::clients::number;
+use super::prefix::{History, WatchHistory};
+use super::{Counts, FINISH_TIMEOUT, Tasks, allowed, options};
+use crate::clients::{number, scan_all};
 use crate::machine;
 use crate::scenario::wait;
-use crate::transactions::{Key, bytes, subset, text, under};
+use crate::transactions::{Key, bytes, prefix_scan, subset, text};
 
 /// About how long it takes without faults to empty a prefix and declare its rule.
 const DECLARATION: Duration = Duration::from_millis(50);
@@ -61,7 +61,7 @@ impl Declarations {
     }
 
     pub fn check(mut self) -> Result<Counts, String> {
-        wait(FINISH, || self.watchers.iter_mut().try_for_each(Watcher::catch_up))?;
+        wait(FINISH_TIMEOUT, || self.watchers.iter_mut().try_for_each(Watcher::catch_up))?;
         let rules = self.admin.colocations(options()).wait().map_err(|error| error.to_string())?;
         let is_declared = |prefix: &Prefix| rules.iter().any(|rule| rule.prefix == prefix.name);
         for Watcher { prefix, seen, .. } in &self.watchers {
@@ -78,7 +78,7 @@ impl Declarations {
             prefix.get_all(&self.admin).map_err(failed)?;
             prefix.scan(&self.admin, &prefix.name).map_err(failed)?;
             if !is_declared(prefix) {
-                wait(FINISH, || prefix.declare(&self.admin).map_err(failed))?;
+                wait(FINISH_TIMEOUT, || prefix.declare(&self.admin).map_err(failed))?;
             }
             prefix.history().check()?;
         }
@@ -90,7 +90,7 @@ impl Declarations {
             ("watches with lost history", lost),
             ("complete watches", self.watchers.len() - lost),
         ];
-        Ok(counts.map(|(what, count)| (what.into(), count as u64)).into())
+        Ok(counts.map(|(name, count)| (name.into(), count as u64)).into())
     }
 }
 
@@ -184,14 +184,14 @@ impl Prefix {
             client.batch(changes, options()).wait()
         };
         let results =
-            results.unwrap_or_else(|error| ids.iter().map(|_| Err(error.again())).collect());
+            results.unwrap_or_else(|error| ids.iter().map(|_| Err(error.duplicate())).collect());
         ids.into_iter().zip(results).for_each(|(id, result)| self.end(id, result.map(Some)));
     }
 
     /// Scans a group and replaces two of its keys, in one attempt of a transaction.
     fn transact(&self, client: &Client, group: &str) -> Result<()> {
         let transaction = client.begin_transaction(options())?;
-        let found = BTreeMap::from_iter(transaction.scan(under(group)).wait()?);
+        let found = BTreeMap::from_iter(transaction.scan(prefix_scan(group)).wait()?);
         let mut ids = Vec::new();
         for key in [format!("{group}a"), format!("{group}b")] {
             let from = found.get(key.as_bytes()).map_or(0, number);
@@ -204,7 +204,7 @@ impl Prefix {
             match &committed {
                 Ok(None) => self.end(id, Ok(None)),
                 Ok(Some(_)) => drop(self.history().accesses.remove(&id)),
-                Err(error) => self.end(id, Err(error.again())),
+                Err(error) => self.end(id, Err(error.duplicate())),
             }
         }
         Ok(())
@@ -244,14 +244,9 @@ impl Prefix {
 
     fn scan(&self, client: &Client, prefix: &str) -> Result<()> {
         let (invoked, mut found) = (machine::elapsed(), BTreeMap::new());
-        let scan = client.scan(under(prefix))?;
-        while let pairs = scan.next().wait()?
-            && !pairs.is_empty()
-        {
-            for pair in pairs {
-                let earlier = found.insert(text(&pair.key), (number(&pair.value), pair.revision));
-                assert!(earlier.is_none(), "a scan returned {:?} twice", pair.key);
-            }
+        for pair in scan_all(client, prefix_scan(prefix))? {
+            let earlier = found.insert(text(&pair.key), (number(&pair.value), pair.revision));
+            assert!(earlier.is_none(), "a scan returned {:?} twice", pair.key);
         }
         for key in self.keys().iter().filter(|key| key.starts_with(prefix)) {
             self.record_read(key, invoked, found.remove(key));
@@ -270,7 +265,7 @@ struct Watcher {
     prefix: Arc<Prefix>,
     /// `None` once it is closed.
     watch: Option<Watch>,
-    seen: Watched,
+    seen: WatchHistory,
 }
 
 impl Watcher {
@@ -280,7 +275,7 @@ impl Watcher {
             opened => Some(allowed(opened).ok()?),
         };
         let seen =
-            Watched { opened: machine::elapsed(), events: Vec::new(), lost: watch.is_none() };
+            WatchHistory { opened: machine::elapsed(), events: Vec::new(), lost: watch.is_none() };
         Some(Watcher { prefix: prefix.clone(), watch, seen })
     }
 

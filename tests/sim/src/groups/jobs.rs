@@ -28,7 +28,7 @@ pub struct Claim {
     pub acknowledged: Outcome,
 }
 
-/// What the store has of a job once the queue is empty.
+/// The stored state of a job once the queue is empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stored {
     /// The counter that each acknowledging transaction increments.
@@ -40,7 +40,7 @@ pub struct Stored {
 
 impl Record {
     pub fn check(&self, stored: Stored) -> Result<(), String> {
-        self.anomaly(stored).map_or(Ok(()), |why| Err(format!("{why}: {stored:?}, {self:?}")))
+        self.anomaly(stored).map_or(Ok(()), |reason| Err(format!("{reason}: {stored:?}, {self:?}")))
     }
 
     fn anomaly(&self, Stored { effects, dead, marker }: Stored) -> Option<&'static str> {
@@ -71,7 +71,7 @@ impl Record {
                 "its effects do not match its acknowledgements",
             ),
         ];
-        anomalies.into_iter().find_map(|(found, why)| found.then_some(why))
+        anomalies.into_iter().find_map(|(found, reason)| found.then_some(reason))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Workloads for key groups and queues.
 //!
-//! [`declarations`] declares rules while clients use their prefixes, and [`prefix`] checks what those clients saw.
+//! [`declarations`] declares rules (`Client::colocate`) while clients use their prefixes, and [`prefix`] checks the results.
 //! [`queues`] runs producers and consumers, and [`jobs`] checks their history.
 
 mod declarations;
@@ -22,17 +22,17 @@ use rand::{RngExt, SeedableRng};
 
 use self::declarations::Declarations;
 use self::queues::Queue;
-use crate::clients::connect;
+use crate::clients::{connect, with_timeout};
 use crate::machine;
-use crate::nodes::{NodeHandle, Seat};
-use crate::scaling::{Scaling, goes_on};
+use crate::nodes::{NodeHandle, NodeSlot};
+use crate::scaling::{Scaling, pause_and_continue};
 use crate::scenario::wait;
 use crate::transactions::until_burst;
 
 /// Longer than a fault lasts, so that calls are retried across it.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// How long each final step may take in a healthy cluster.
-const FINISH: Duration = Duration::from_secs(30);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Counts = BTreeMap<String, u64>;
 
@@ -48,7 +48,7 @@ impl Groups {
     /// count revisions declare only the rule for queues, and do so now.
     pub fn start(
         endpoints: &[String],
-        seats: &[Seat],
+        slots: &[NodeSlot],
         seed: u64,
         scaling: Scaling,
     ) -> Result<Groups, String> {
@@ -56,13 +56,13 @@ impl Groups {
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(24));
         let mut tasks = || Tasks {
             client: connect(&endpoints),
-            nodes: seats.iter().map(Seat::handle).collect(),
+            nodes: slots.iter().map(NodeSlot::handle).collect(),
             random: SmallRng::from_rng(&mut random),
             stopped: stopped.clone(),
         };
         let (queue, queue_tasks) = (Queue::new(seed), tasks());
         let declarations = if scaling.keeps_plain {
-            wait(FINISH, || queue.declare(&queue_tasks.client))?;
+            wait(FINISH_TIMEOUT, || queue.declare(&queue_tasks.client))?;
             None
         } else {
             let (tasks, declarations) = (tasks(), Declarations::new(connect(&endpoints)));
@@ -80,10 +80,11 @@ impl Groups {
     pub fn check(self, client: &Client) -> Result<Counts, String> {
         self.stop();
         let queue = self.queue.join().unwrap();
-        let mut counts = queue.check(client).map_err(|why| format!("queue: {why}"))?;
+        let mut counts = queue.check(client).map_err(|reason| format!("queue: {reason}"))?;
         if let Some(thread) = self.declarations {
-            counts
-                .extend(thread.join().unwrap().check().map_err(|why| format!("key group: {why}"))?);
+            counts.extend(
+                thread.join().unwrap().check().map_err(|reason| format!("key group: {reason}"))?,
+            );
         }
         Ok(counts)
     }
@@ -100,7 +101,7 @@ struct Tasks {
 impl Tasks {
     /// Sleeps for this many bursts of the transaction workloads, during which most faults begin. False once stopped.
     fn pause(&self, bursts: usize) -> bool {
-        (0..bursts).all(|_| goes_on(&self.stopped, until_burst()))
+        (0..bursts).all(|_| pause_and_continue(&self.stopped, until_burst()))
     }
 
     /// Runs a task with the thin client, or in the process of a node, with which it is paused, cut off and killed. A task must
@@ -123,10 +124,10 @@ impl Tasks {
 }
 
 fn options() -> CallOptions {
-    CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() }
+    with_timeout(TIMEOUT)
 }
 
-/// Passes a result on.
+/// Returns `result` unchanged.
 ///
 /// # Panics
 /// On an error that neither a fault, a conflict nor a closing node explains.

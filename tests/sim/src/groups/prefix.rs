@@ -31,9 +31,9 @@ impl Access {
     }
 }
 
-/// What one watch of the prefix has delivered.
+/// The events that one watch of the prefix delivered.
 #[derive(Debug, Default)]
-pub struct Watched {
+pub struct WatchHistory {
     pub opened: Duration,
     pub events: Vec<(Key, Option<Number>, Revision)>,
     /// Whether it ended with lost history.
@@ -69,7 +69,7 @@ impl History {
         for key in &self.keys {
             let accesses = self.accesses.values().filter(|it| it.key == *key);
             cluster::check(&Vec::from_iter(accesses.map(|it| it.operation)))
-                .map_err(|why| format!("`{key}`: {why}"))?;
+                .map_err(|reason| format!("`{key}`: {reason}"))?;
         }
         for later in self.accesses.values().filter(|it| it.revision.is_some()) {
             let mut earlier = self.accesses.values().filter(|it| it.precedes(later));
@@ -82,7 +82,7 @@ impl History {
     }
 
     /// Checks that a watch delivered each key's writes in order, once and without gaps.
-    pub fn check_watch(&self, watch: &Watched) -> Result<(), String> {
+    pub fn check_watch(&self, watch: &WatchHistory) -> Result<(), String> {
         for (at, event @ (key, value, revision)) in watch.events.iter().enumerate() {
             let mut before = watch.events[..at].iter().filter(|it| it.0 == *key);
             if before.any(|it| it.2 >= *revision || value.is_some() && it.1 == *value) {
@@ -99,7 +99,7 @@ impl History {
     }
 
     /// The acknowledged writes since a watch was opened that are not among its first `events` events.
-    pub fn missing(&self, watch: &Watched, events: usize) -> impl Iterator<Item = &Access> {
+    pub fn missing(&self, watch: &WatchHistory, events: usize) -> impl Iterator<Item = &Access> {
         self.accesses.values().filter(move |it| {
             it.written().is_some()
                 && it.operation.returned.is_some()
@@ -141,7 +141,7 @@ mod tests {
         let history = sequential(&[(Call::Put(0, 1), None), (Call::Put(0, 2), None)]);
         let check = |values: &[Number]| {
             let events = values.iter().map(|value| ("k".into(), Some(*value), *value)).collect();
-            history.check_watch(&Watched { events, ..Watched::default() })
+            history.check_watch(&WatchHistory { events, ..WatchHistory::default() })
         };
         assert_eq!(check(&[1, 2]), Ok(()));
         assert_rejected(check(&[2]), "skipped");

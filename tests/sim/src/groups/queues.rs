@@ -12,7 +12,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::jobs::{Claim, MAX_ATTEMPTS, Record, Stored};
-use super::{Counts, FINISH, Tasks, allowed, options};
+use super::{Counts, FINISH_TIMEOUT, Tasks, allowed, options};
 use crate::clients::number;
 use crate::coordination::earliest_expiry;
 use crate::machine;
@@ -109,7 +109,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Runs a worker for a few jobs. It releases those that it has claimed besides.
+    /// Runs a worker for a few jobs. It releases any others that it has claimed.
     fn work(&self, client: &Client, random: &mut SmallRng) -> Result<()> {
         let mut options = WorkerOptions::default();
         (options.concurrency, options.ttl, options.max_attempts) = (3, TTL, MAX_ATTEMPTS);
@@ -150,9 +150,9 @@ impl Queue {
     /// Acknowledges the remaining jobs, and checks the history of each job against the store.
     pub fn check(&self, client: &Client) -> Result<Counts, String> {
         let failed = |error: Error| format!("after healing: {error}");
-        wait(FINISH, || self.produce(client, Duration::ZERO, false).map_err(failed))?;
+        wait(FINISH_TIMEOUT, || self.produce(client, Duration::ZERO, false).map_err(failed))?;
         let mut counted_dead = 0;
-        wait(FINISH, || {
+        wait(FINISH_TIMEOUT, || {
             while let Some(held) = self.claim(client, Duration::ZERO, false).map_err(failed)? {
                 held.acknowledge(client).map_err(failed)?;
             }
@@ -183,14 +183,14 @@ impl Queue {
                 dead: dead.iter().filter(|job| number(&job.value) == index as u64).count(),
                 marker: marker.is_some(),
             };
-            jobs[index].check(stored).map_err(|why| format!("job {index}: {why}"))?;
+            jobs[index].check(stored).map_err(|reason| format!("job {index}: {reason}"))?;
         }
         let counts = [
             ("jobs done", found.iter().step_by(2).flatten().count()),
             ("jobs dead", dead.len()),
             ("claims", jobs.iter().map(|job| job.claims.len()).sum()),
         ];
-        Ok(counts.map(|(what, count)| (what.into(), count as u64)).into())
+        Ok(counts.map(|(name, count)| (name.into(), count as u64)).into())
     }
 }
 

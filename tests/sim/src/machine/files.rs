@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use libc::{EAGAIN, EBADF, EIO, ENOENT, EWOULDBLOCK, mode_t, off64_t, size_t, ssize_t};
 use rand::RngExt;
 
-use super::calls::{fail, is_inside, me, real};
-use super::things::Kind;
-use super::threads::{self, Reason};
+use super::calls::{current_thread, fail, in_simulation, real};
+use super::resources::Kind;
+use super::threads::{self, WaitReason};
 use super::{HostId, Machine, with};
 
 const ROOT: &str = "/sim/";
@@ -19,105 +19,104 @@ const BOOT_ID: &CStr = c"/proc/sys/kernel/random/boot_id";
 /// Simulated hosts lack the paths that end like this. The real files would make a run depend on the machine.
 const MISSING: [&[u8]; 3] = [b"/proc/self/timens_offsets", b"/proc/uptime", b"/schedstat"];
 
-/// Which descriptors are the machine's, a bit each, so that no other one has to be looked up.
-static OURS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
+/// A bitmap of the simulated descriptors, so that real ones need no lookup.
+static SIMULATED_FDS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
 
-/// Whether a descriptor is the machine's.
-pub(super) fn is_ours(descriptor: c_int) -> bool {
+pub(super) fn is_simulated(descriptor: c_int) -> bool {
     let at = descriptor.max(0) as usize;
-    is_inside()
-        && OURS
+    in_simulation()
+        && SIMULATED_FDS
             .get(at / 64)
             .is_some_and(|bits| bits.load(Ordering::Relaxed) & (1 << (at % 64)) != 0)
 }
 
-fn mark(descriptor: c_int, ours: bool) {
+fn set_simulated(descriptor: c_int, simulated: bool) {
     let at = descriptor as usize;
-    let bits = OURS.get(at / 64).expect("fewer descriptors");
-    match ours {
+    let bits = SIMULATED_FDS.get(at / 64).expect("too many descriptors");
+    match simulated {
         true => bits.fetch_or(1 << (at % 64), Ordering::Relaxed),
         false => bits.fetch_and(!(1 << (at % 64)), Ordering::Relaxed),
     };
 }
 
-/// A descriptor for something of the machine's.
-pub(super) fn describe(thing: u64) -> c_int {
+/// Allocates a descriptor for a simulated resource.
+pub(super) fn allocate_fd(resource: u64) -> c_int {
     let real = real!("open64": fn(*const c_char, c_int, mode_t) -> c_int);
-    // SAFETY: the path ends with a zero.
+    // SAFETY: the path is NUL-terminated.
     let descriptor = unsafe { real(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC, 0) };
     assert!(descriptor >= 0, "no more descriptors");
-    name(descriptor, thing)
+    register_fd(descriptor, resource)
 }
 
-fn name(descriptor: c_int, thing: u64) -> c_int {
-    mark(descriptor, true);
-    with(|machine| machine.things.name(descriptor, thing));
+fn register_fd(descriptor: c_int, resource: u64) -> c_int {
+    set_simulated(descriptor, true);
+    with(|machine| machine.resources.add_descriptor(descriptor, resource));
     descriptor
 }
 
-/// C's way to say how something went.
-pub(super) fn answer<T: TryInto<i64>>(result: Result<T, c_int>) -> i64 {
+/// Converts a result to a C return value and `errno`.
+pub(super) fn to_c_result<T: TryInto<i64>>(result: Result<T, c_int>) -> i64 {
     match result {
         Ok(done) => done.try_into().unwrap_or(i64::MAX),
         Err(error) => fail(error).into(),
     }
 }
 
-/// Where a path of the machine's leads: which disk, and where on it.
+/// Resolves a simulated path to its host, and to an inode (`Ok`) or a path on that host's disk (`Err`).
 ///
 /// # Safety
-/// The path ends with a zero.
+/// The path must be null or NUL-terminated.
 pub(super) unsafe fn path(
-    folder: c_int,
+    dir: c_int,
     path: *const c_char,
 ) -> Option<(HostId, Result<u64, String>)> {
-    if !is_inside() || path.is_null() {
+    if !in_simulation() || path.is_null() {
         return None;
     }
     let path = unsafe { CStr::from_ptr(path) }.to_str().ok()?;
-    if let Some(inside) = path.strip_prefix(ROOT) {
-        let (host, inside) = inside.split_once('/').unwrap_or((inside, ""));
-        return Some((host.parse().ok()?, Err(inside.to_owned())));
+    if let Some(relative) = path.strip_prefix(ROOT) {
+        let (host, relative) = relative.split_once('/').unwrap_or((relative, ""));
+        return Some((host.parse().ok()?, Err(relative.to_owned())));
     }
-    if path.starts_with('/') || !is_ours(folder) {
+    if path.starts_with('/') || !is_simulated(dir) {
         return None;
     }
-    let (host, node) = with(|machine| node_at(machine, folder)).ok()?;
+    let (host, inode) = with(|machine| inode_of(machine, dir)).ok()?;
     if path.is_empty() {
-        return Some((host, Ok(node)));
+        return Some((host, Ok(inode)));
     }
-    let folder = with(|machine| machine.disks[host].path_of(node))?;
-    Some((host, Err(format!("{folder}/{path}"))))
+    let dir = with(|machine| machine.disks[host].path_of(inode))?;
+    Some((host, Err(format!("{dir}/{path}"))))
 }
 
-pub(super) fn node_at(machine: &mut Machine, descriptor: c_int) -> Result<(HostId, u64), c_int> {
-    match machine.things.at(descriptor) {
-        Some(thing) => match thing.kind {
-            Kind::File { node, .. } => Ok((thing.host, node)),
-            _ => Err(EBADF),
-        },
-        None => Err(EBADF),
-    }
+fn kind_of(machine: &mut Machine, descriptor: c_int) -> Option<&mut Kind> {
+    machine.resources.by_descriptor(descriptor).map(|resource| &mut resource.kind)
 }
 
-fn open_inside(host: HostId, path: &str, flags: c_int) -> Result<c_int, c_int> {
-    let thing = with(|machine| {
+pub(super) fn inode_of(machine: &mut Machine, descriptor: c_int) -> Result<(HostId, u64), c_int> {
+    let resource = machine.resources.by_descriptor(descriptor).ok_or(EBADF)?;
+    let Kind::File { inode, .. } = resource.kind else { return Err(EBADF) };
+    Ok((resource.host, inode))
+}
+
+fn open_simulated(host: HostId, path: &str, flags: c_int) -> Result<c_int, c_int> {
+    let resource = with(|machine| {
         let disk = &mut machine.disks[host];
-        let node = match disk.find(path) {
-            Err(ENOENT) if flags & libc::O_CREAT != 0 => disk.make_file(path)?,
+        let inode = match disk.find(path) {
+            Err(ENOENT) if flags & libc::O_CREAT != 0 => disk.create_file(path)?,
             found => found?,
         };
         if flags & libc::O_TRUNC != 0 {
-            disk.set_length(node, 0)?;
+            disk.set_length(inode, 0)?;
         }
-        Ok::<_, c_int>(machine.things.add(host, Kind::File { node, at: 0, locked: false }))
+        Ok::<_, c_int>(machine.resources.add(host, Kind::File { inode, at: 0, locked: false }))
     })?;
-    Ok(describe(thing))
+    Ok(allocate_fd(resource))
 }
 
 /// Opens an in-memory file with the boot id of this thread's host. Disk faults do not affect it.
 fn open_boot_id() -> c_int {
-    let text = with(|machine| machine.hosts[here(machine)].boot_id());
+    let text = with(|machine| machine.hosts[thread_host(machine)].boot_id());
     let descriptor = unsafe { libc::memfd_create(c"boot_id".as_ptr(), libc::MFD_CLOEXEC) };
     let written = unsafe { pwrite64(descriptor, text.as_ptr().cast(), text.len(), 0) };
     assert_eq!(written, text.len() as ssize_t, "the boot id cannot be stored");
@@ -126,7 +125,7 @@ fn open_boot_id() -> c_int {
 
 #[unsafe(no_mangle)]
 pub(super) unsafe extern "C" fn open64(name: *const c_char, flags: c_int, mode: mode_t) -> c_int {
-    if is_inside() && !name.is_null() {
+    if in_simulation() && !name.is_null() {
         match unsafe { CStr::from_ptr(name) } {
             name if name == BOOT_ID => return open_boot_id(),
             name if MISSING.iter().any(|end| name.to_bytes().ends_with(end)) => {
@@ -136,7 +135,7 @@ pub(super) unsafe extern "C" fn open64(name: *const c_char, flags: c_int, mode: 
         }
     }
     match unsafe { path(-1, name) } {
-        Some((host, Err(path))) => answer(open_inside(host, &path, flags)) as c_int,
+        Some((host, Err(path))) => to_c_result(open_simulated(host, &path, flags)) as c_int,
         _ => unsafe {
             real!("open64": fn(*const c_char, c_int, mode_t) -> c_int)(name, flags, mode)
         },
@@ -145,37 +144,37 @@ pub(super) unsafe extern "C" fn open64(name: *const c_char, flags: c_int, mode: 
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn openat64(
-    folder: c_int,
+    dir: c_int,
     name: *const c_char,
     flags: c_int,
     mode: mode_t,
 ) -> c_int {
-    match unsafe { path(folder, name) } {
-        Some((host, Err(path))) => answer(open_inside(host, &path, flags)) as c_int,
+    match unsafe { path(dir, name) } {
+        Some((host, Err(path))) => to_c_result(open_simulated(host, &path, flags)) as c_int,
         _ => unsafe {
             let real = real!("openat64": fn(c_int, *const c_char, c_int, mode_t) -> c_int);
-            real(folder, name, flags, mode)
+            real(dir, name, flags, mode)
         },
     }
 }
 
-/// Gives back descriptors of what is gone already.
-pub(super) fn give_back(descriptors: Vec<c_int>) {
+/// Closes the real descriptors of resources that were already removed.
+pub(super) fn release_fds(descriptors: Vec<c_int>) {
     for descriptor in descriptors {
-        mark(descriptor, false);
+        set_simulated(descriptor, false);
         unsafe { real!("close": fn(c_int) -> c_int)(descriptor) };
     }
 }
 
 #[unsafe(no_mangle)]
 pub(super) unsafe extern "C" fn close(descriptor: c_int) -> c_int {
-    if is_ours(descriptor) {
-        mark(descriptor, false);
+    if is_simulated(descriptor) {
+        set_simulated(descriptor, false);
         with(|machine| {
-            let at = node_at(machine, descriptor);
+            let at = inode_of(machine, descriptor);
             machine.close(descriptor);
             if let Ok((host, _)) = at {
-                let open = machine.things.open_files(host);
+                let open = machine.resources.open_files(host);
                 machine.disks[host].sweep(&open);
             }
         });
@@ -188,29 +187,29 @@ unsafe extern "C" fn fcntl(descriptor: c_int, command: c_int, argument: usize) -
     let done =
         unsafe { real!("fcntl": fn(c_int, c_int, usize) -> c_int)(descriptor, command, argument) };
     let copies = command == libc::F_DUPFD_CLOEXEC || command == libc::F_DUPFD;
-    if copies && done >= 0 && is_ours(descriptor) {
-        let thing = with(|machine| machine.things.of(descriptor)).expect("it is open");
-        return name(done, thing);
+    if copies && done >= 0 && is_simulated(descriptor) {
+        let resource =
+            with(|machine| machine.resources.id_of(descriptor)).expect("the descriptor is open");
+        return register_fd(done, resource);
     }
     done
 }
 
-/// Reads or writes at a place, or at the descriptor's own.
+/// Reads or writes at `position`, or else at the descriptor's offset.
 fn transfer(
     descriptor: c_int,
-    place: Option<u64>,
-    act: impl FnOnce(&mut super::Disk, u64, u64) -> Result<usize, c_int>,
+    position: Option<u64>,
+    action: impl FnOnce(&mut super::Disk, u64, u64) -> Result<usize, c_int>,
 ) -> Result<usize, c_int> {
     with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
-        let own = match machine.things.at(descriptor).map(|thing| &thing.kind) {
+        let (host, inode) = inode_of(machine, descriptor)?;
+        let offset = match kind_of(machine, descriptor) {
             Some(Kind::File { at, .. }) => *at,
             _ => 0,
         };
-        let done = act(&mut machine.disks[host], node, place.unwrap_or(own))?;
-        if place.is_none()
-            && let Some(Kind::File { at, .. }) =
-                machine.things.at(descriptor).map(|thing| &mut thing.kind)
+        let done = action(&mut machine.disks[host], inode, position.unwrap_or(offset))?;
+        if position.is_none()
+            && let Some(Kind::File { at, .. }) = kind_of(machine, descriptor)
         {
             *at += done as u64;
         }
@@ -218,33 +217,33 @@ fn transfer(
     })
 }
 
-fn read_file(descriptor: c_int, buffer: &mut [u8], place: Option<u64>) -> Result<usize, c_int> {
+fn read_file(descriptor: c_int, buffer: &mut [u8], position: Option<u64>) -> Result<usize, c_int> {
     with(|machine| {
-        let (host, _) = node_at(machine, descriptor)?;
+        let (host, _) = inode_of(machine, descriptor)?;
         let failing = machine.disks[host].faults.failing_reads;
         match failing > 0 && machine.random.random_range(0..1000) < failing {
             true => Err(EIO),
             false => Ok(()),
         }
     })?;
-    transfer(descriptor, place, |disk, node, at| disk.read(node, buffer, at))
+    transfer(descriptor, position, |disk, inode, at| disk.read(inode, buffer, at))
 }
 
-fn write_file(descriptor: c_int, bytes: &[u8], place: Option<u64>) -> Result<usize, c_int> {
-    with(|machine| machine.note(bytes));
-    transfer(descriptor, place, |disk, node, at| disk.write(node, bytes, at))
+fn write_file(descriptor: c_int, bytes: &[u8], position: Option<u64>) -> Result<usize, c_int> {
+    with(|machine| machine.trace_event(bytes));
+    transfer(descriptor, position, |disk, inode, at| disk.write(inode, bytes, at))
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn read(descriptor: c_int, buffer: *mut c_void, length: size_t) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("read": fn(c_int, *mut c_void, size_t) -> ssize_t);
         return unsafe { real(descriptor, buffer, length) };
     }
-    // SAFETY: the caller has so much room.
+    // SAFETY: the caller passes `length` writable bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
-    let thing = with(|machine| machine.things.of(descriptor));
-    let event = with(|machine| match machine.things.at(descriptor).map(|thing| &mut thing.kind) {
+    let resource = with(|machine| machine.resources.id_of(descriptor));
+    let event = with(|machine| match kind_of(machine, descriptor) {
         Some(Kind::Event(count)) => Some(std::mem::take(count)),
         _ => None,
     });
@@ -254,39 +253,40 @@ unsafe extern "C" fn read(descriptor: c_int, buffer: *mut c_void, length: size_t
             buffer[..8].copy_from_slice(&count.to_ne_bytes());
             8
         }
-        None if with(|machine| machine.things.socket(thing.unwrap_or(0)).is_some()) => {
-            answer(with(|machine| machine.receive(thing.unwrap_or(0), buffer))) as ssize_t
+        None if with(|machine| machine.resources.socket(resource.unwrap_or(0)).is_some()) => {
+            to_c_result(with(|machine| machine.receive(resource.unwrap_or(0), buffer))) as ssize_t
         }
-        None => answer(read_file(descriptor, buffer, None)) as ssize_t,
+        None => to_c_result(read_file(descriptor, buffer, None)) as ssize_t,
     }
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(descriptor: c_int, bytes: *const c_void, length: size_t) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("write": fn(c_int, *const c_void, size_t) -> ssize_t);
         return unsafe { real(descriptor, bytes, length) };
     }
-    // SAFETY: the caller has so many bytes.
+    // SAFETY: the caller passes `length` readable bytes.
     let bytes = unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), length) };
-    let Some(thing) = with(|machine| machine.things.of(descriptor)) else {
+    let Some(resource) = with(|machine| machine.resources.id_of(descriptor)) else {
         return fail(EBADF) as ssize_t;
     };
-    let event = with(|machine| match machine.things.get(thing).map(|thing| &mut thing.kind) {
-        Some(Kind::Event(count)) => {
-            *count += 1;
-            machine.tell(thing);
-            true
-        }
-        _ => false,
-    });
+    let event =
+        with(|machine| match machine.resources.get(resource).map(|resource| &mut resource.kind) {
+            Some(Kind::Event(count)) => {
+                *count += 1;
+                machine.notify(resource);
+                true
+            }
+            _ => false,
+        });
     if event {
         return 8;
     }
-    if with(|machine| machine.things.socket(thing).is_some()) {
-        return answer(with(|machine| machine.send(thing, bytes))) as ssize_t;
+    if with(|machine| machine.resources.socket(resource).is_some()) {
+        return to_c_result(with(|machine| machine.send(resource, bytes))) as ssize_t;
     }
-    answer(write_file(descriptor, bytes, None)) as ssize_t
+    to_c_result(write_file(descriptor, bytes, None)) as ssize_t
 }
 
 #[unsafe(no_mangle)]
@@ -296,13 +296,13 @@ unsafe extern "C" fn pread64(
     length: size_t,
     at: off64_t,
 ) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("pread64": fn(c_int, *mut c_void, size_t, off64_t) -> ssize_t);
         return unsafe { real(descriptor, buffer, length, at) };
     }
-    // SAFETY: the caller has so much room.
+    // SAFETY: the caller passes `length` writable bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
-    answer(read_file(descriptor, buffer, Some(at as u64))) as ssize_t
+    to_c_result(read_file(descriptor, buffer, Some(at as u64))) as ssize_t
 }
 
 #[unsafe(no_mangle)]
@@ -312,26 +312,26 @@ unsafe extern "C" fn pwrite64(
     length: size_t,
     at: off64_t,
 ) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("pwrite64": fn(c_int, *const c_void, size_t, off64_t) -> ssize_t);
         return unsafe { real(descriptor, bytes, length, at) };
     }
-    // SAFETY: the caller has so many bytes.
+    // SAFETY: the caller passes `length` readable bytes.
     let bytes = unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), length) };
-    answer(write_file(descriptor, bytes, Some(at as u64))) as ssize_t
+    to_c_result(write_file(descriptor, bytes, Some(at as u64))) as ssize_t
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn lseek64(descriptor: c_int, to: off64_t, from: c_int) -> off64_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         return unsafe {
             real!("lseek64": fn(c_int, off64_t, c_int) -> off64_t)(descriptor, to, from)
         };
     }
-    answer(with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
-        let size = machine.disks[host].facts(node).size;
-        match machine.things.at(descriptor).map(|thing| &mut thing.kind) {
+    to_c_result(with(|machine| {
+        let (host, inode) = inode_of(machine, descriptor)?;
+        let size = machine.disks[host].metadata(inode).size;
+        match kind_of(machine, descriptor) {
             Some(Kind::File { at, .. }) => {
                 let base = match from {
                     libc::SEEK_SET => 0,
@@ -351,43 +351,42 @@ fn sync(descriptor: c_int) -> Result<c_int, c_int> {
     const RECHECK: u64 = 100_000_000;
     loop {
         let (until, hung) = with(|machine| {
-            let (host, _) = node_at(machine, descriptor)?;
+            let (host, _) = inode_of(machine, descriptor)?;
             let faults = machine.disks[host].faults.clone();
-            let takes = if faults.hung { RECHECK } else { machine.draw(&faults.sync) };
-            Ok::<_, c_int>((machine.now + takes, faults.hung))
+            let latency = if faults.hung { RECHECK } else { machine.draw(&faults.sync) };
+            Ok::<_, c_int>((machine.now + latency, faults.hung))
         })?;
-        threads::wait(Reason::Time, Some(until));
+        threads::wait(WaitReason::Time, Some(until));
         if !hung {
             break;
         }
     }
     with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
-        let Machine { disks, random, .. } = machine;
-        disks[host].sync(node, random).map(|()| 0)
+        let (host, inode) = inode_of(machine, descriptor)?;
+        machine.disks[host].sync(inode, &mut machine.random).map(|()| 0)
     })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fsync(descriptor: c_int) -> c_int {
-    match is_ours(descriptor) {
-        true => answer(sync(descriptor)) as c_int,
+    match is_simulated(descriptor) {
+        true => to_c_result(sync(descriptor)) as c_int,
         false => unsafe { real!("fsync": fn(c_int) -> c_int)(descriptor) },
     }
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fdatasync(descriptor: c_int) -> c_int {
-    match is_ours(descriptor) {
-        true => answer(sync(descriptor)) as c_int,
+    match is_simulated(descriptor) {
+        true => to_c_result(sync(descriptor)) as c_int,
         false => unsafe { real!("fdatasync": fn(c_int) -> c_int)(descriptor) },
     }
 }
 
 fn grow(descriptor: c_int, size: off64_t) -> Result<c_int, c_int> {
     with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
-        machine.disks[host].grow(node, size as u64).map(|()| 0)
+        let (host, inode) = inode_of(machine, descriptor)?;
+        machine.disks[host].grow(inode, size as u64).map(|()| 0)
     })
 }
 
@@ -398,28 +397,28 @@ unsafe extern "C" fn fallocate64(
     at: off64_t,
     length: off64_t,
 ) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("fallocate64": fn(c_int, c_int, off64_t, off64_t) -> c_int);
         return unsafe { real(descriptor, mode, at, length) };
     }
-    answer(grow(descriptor, at + length)) as c_int
+    to_c_result(grow(descriptor, at + length)) as c_int
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn ftruncate64(descriptor: c_int, length: off64_t) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         return unsafe { real!("ftruncate64": fn(c_int, off64_t) -> c_int)(descriptor, length) };
     }
-    answer(with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
-        machine.disks[host].set_length(node, length as u64).map(|()| 0)
+    to_c_result(with(|machine| {
+        let (host, inode) = inode_of(machine, descriptor)?;
+        machine.disks[host].set_length(inode, length as u64).map(|()| 0)
     })) as c_int
 }
 
 /// Simulated files have no permissions. The real call would change those of `/dev/null`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fchmod(descriptor: c_int, mode: mode_t) -> c_int {
-    match is_ours(descriptor) {
+    match is_simulated(descriptor) {
         true => 0,
         false => unsafe { real!("fchmod": fn(c_int, mode_t) -> c_int)(descriptor, mode) },
     }
@@ -427,25 +426,22 @@ unsafe extern "C" fn fchmod(descriptor: c_int, mode: mode_t) -> c_int {
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn flock(descriptor: c_int, operation: c_int) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         return unsafe { real!("flock": fn(c_int, c_int) -> c_int)(descriptor, operation) };
     }
-    answer(with(|machine| {
-        let (host, node) = node_at(machine, descriptor)?;
+    to_c_result(with(|machine| {
+        let (host, inode) = inode_of(machine, descriptor)?;
         let locks = operation & libc::LOCK_UN == 0;
-        if locks && machine.things.is_locked(host, node) {
+        if locks && machine.resources.is_locked(host, inode) {
             return Err(EWOULDBLOCK);
         }
-        if let Some(Kind::File { locked, .. }) =
-            machine.things.at(descriptor).map(|thing| &mut thing.kind)
-        {
+        if let Some(Kind::File { locked, .. }) = kind_of(machine, descriptor) {
             *locked = locks;
         }
         Ok(0)
     })) as c_int
 }
 
-/// A thread's host, for what it opens.
-pub(super) fn here(machine: &Machine) -> HostId {
-    machine.threads.host(me())
+pub(super) fn thread_host(machine: &Machine) -> HostId {
+    machine.threads.host(current_thread())
 }

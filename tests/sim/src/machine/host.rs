@@ -15,33 +15,32 @@ const EPOCH: Time = 1_767_225_600_000_000_000;
 /// The offset of a host's monotonic clock. Each boot draws one, so readings of different boots are not comparable.
 const UPTIME: Range<Time> = 3_600_000_000_000..7_200_000_000_000;
 
-/// By how many millionths clocks may differ in rate.
+/// The largest clock drift, in ppm.
 pub const DRIFT: i64 = 200;
-/// By how much wall clocks may, in nanoseconds.
-const AHEAD: i64 = 2_000_000_000;
+/// The largest initial wall clock skew, in nanoseconds.
+const MAX_SKEW: i64 = 2_000_000_000;
 
-/// A computer and the process on it, less its disk.
+/// A computer and its process, without the disk.
 #[derive(Debug)]
 pub(super) struct Host {
-    /// Whether its threads stand still.
     pub(super) paused: bool,
-    /// By how much its clock runs too fast, in millionths.
+    /// Clock drift in ppm; positive is fast.
     drift: i64,
-    /// How much its wall clock is ahead, in nanoseconds.
-    ahead: i64,
-    /// By how much somebody has set it wrong, in nanoseconds.
-    set: i64,
+    /// The initial wall clock skew, in nanoseconds.
+    skew: i64,
+    /// The injected wall clock error, in nanoseconds.
+    clock_error: i64,
     /// The offset of its monotonic clock in this boot.
     uptime: Time,
     boot_id: u128,
 }
 
 impl Host {
-    /// One whose clock is a little off.
+    /// A host with random clock drift and skew.
     pub(super) fn new(random: &mut SmallRng) -> Host {
         let drift = random.random_range(-DRIFT..=DRIFT);
-        let ahead = random.random_range(-AHEAD..=AHEAD);
-        let mut host = Host { paused: false, drift, ahead, set: 0, uptime: 0, boot_id: 0 };
+        let skew = random.random_range(-MAX_SKEW..=MAX_SKEW);
+        let mut host = Host { paused: false, drift, skew, clock_error: 0, uptime: 0, boot_id: 0 };
         host.boot(random);
         host
     }
@@ -59,43 +58,39 @@ impl Host {
 
     /// Its monotonic clock, which is continuous within one boot.
     pub(super) fn monotonic(&self, now: Time) -> Time {
-        self.uptime + now.saturating_add_signed(self.gained(now))
+        self.uptime + now.saturating_add_signed(self.drift_over(now))
     }
 
     /// Its wall clock, in nanoseconds since 1970.
     pub(super) fn wall(&self, now: Time) -> Time {
-        (EPOCH + now).saturating_add_signed(self.gained(now) + self.ahead + self.set)
+        (EPOCH + now).saturating_add_signed(self.drift_over(now) + self.skew + self.clock_error)
     }
 
-    /// How long it takes until so much has gone by on its clocks.
-    pub(super) fn span(&self, length: Time) -> Time {
-        length.saturating_add_signed(-self.gained(length))
+    /// Converts a duration on this host's clock to simulated time.
+    pub(super) fn to_simulated(&self, length: Time) -> Time {
+        length.saturating_add_signed(-self.drift_over(length))
     }
 
-    /// By how much its clock gets ahead in that time. To the nanosecond: in larger steps, a slow clock would go back.
-    fn gained(&self, time: Time) -> i64 {
+    /// The drift accumulated over `time`, to the nanosecond: with coarser steps, a slow clock would run backwards.
+    fn drift_over(&self, time: Time) -> i64 {
         (i128::from(time) * i128::from(self.drift) / 1_000_000) as i64
     }
 }
 
-/// Has what this thread starts meanwhile belong to that host.
-fn enter<T>(host: HostId, act: impl FnOnce() -> T) -> T {
-    let me = super::calls::me();
-    let before = with(|machine| machine.threads.move_to(me, host));
-    let done = act();
-    with(|machine| machine.threads.move_to(me, before));
-    done
+/// Runs `action` in a thread of `host`. The thread is detached, because it never exits if the host is killed.
+pub fn spawn_on(host: HostId, action: impl FnOnce() + Send + 'static) {
+    // A new thread inherits the host of its parent.
+    let current = super::calls::current_thread();
+    let own_host = with(|machine| machine.threads.move_to(current, host));
+    let thread = std::thread::spawn(action);
+    with(|machine| machine.threads.move_to(current, own_host));
+    drop(thread);
 }
 
-/// Runs something in a thread of that host. It is gone without a trace when the host is killed, so nobody may join it.
-pub fn spawn_on(host: HostId, act: impl FnOnce() + Send + 'static) {
-    drop(enter(host, || std::thread::spawn(act)));
-}
-
-/// Runs something in a thread of that host, and waits until it returns or the host is killed.
-pub fn run_on(host: HostId, act: impl FnOnce() + Send + 'static) {
+/// Runs `action` in a thread of `host`, and waits until it returns or the host is killed.
+pub fn run_on(host: HostId, action: impl FnOnce() + Send + 'static) {
     let thread = with(|machine| machine.threads.next_id());
-    spawn_on(host, act);
+    spawn_on(host, action);
     while !with(|machine| machine.threads.has_ended(thread)) {
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -103,45 +98,44 @@ pub fn run_on(host: HostId, act: impl FnOnce() + Send + 'static) {
 
 /// SIGKILL: the process is gone, the kernel closes its connections, and its files are as it left them.
 pub fn kill(host: HostId) {
-    super::files::give_back(with(|machine| {
+    super::files::release_fds(with(|machine| {
         machine.threads.kill(host);
         machine.hosts[host].paused = false;
-        machine.forget_things(host, false)
+        machine.close_all(host, false)
     }));
 }
 
-/// The computer loses its power: of what was not synced a part is there afterwards, if any of it. Nobody hears of it.
-/// It boots again at once, with a new boot id and monotonic clock, and so is refused what others still send.
+/// Cuts the power without notifying peers. Unsynced data is lost, or partly kept if `torn`. The host reboots
+/// immediately with a new boot id and monotonic clock, and resets its old connections when data arrives.
 pub fn cut_power(host: HostId, torn: bool) {
-    super::files::give_back(with(|machine| {
+    super::files::release_fds(with(|machine| {
         machine.threads.kill(host);
         machine.hosts[host].paused = false;
-        let gone = machine.forget_things(host, true);
+        let closed_fds = machine.close_all(host, true);
         let kept = if torn { 0.5 } else { 0.0 };
         let Machine { disks, hosts, random, .. } = machine;
         disks[host].lose_power(random, kept);
         hosts[host].boot(random);
-        gone
+        closed_fds
     }));
 }
 
-/// All threads of that host stand still.
+/// Suspends all threads of a host.
 pub fn pause(host: HostId) {
     with(|machine| machine.hosts[host].paused = true);
 }
 
-/// And go on.
+/// Resumes a paused host.
 pub fn resume(host: HostId) {
     with(|machine| machine.hosts[host].paused = false);
 }
 
-/// Says how the way from one host to another is.
+/// Configures one direction of a link.
 pub fn link(from: HostId, to: HostId, link: Link) {
     with(|machine| machine.network.set_link(from, to, link));
 }
 
-/// Adds a delay to what one host sends to another during a period, besides any fault of that link. It replaces the last
-/// such delay.
+/// Adds a delay to one direction of a link for a period, on top of its faults. Replaces the previous added delay.
 pub fn delay_link(from: HostId, to: HostId, delay: Duration, during: Range<Duration>) {
     let nanos = |time: Duration| time.as_nanos() as Time;
     let during = nanos(during.start)..nanos(during.end);
@@ -150,40 +144,37 @@ pub fn delay_link(from: HostId, to: HostId, delay: Duration, during: Range<Durat
     });
 }
 
-/// Says how the disk of a host misbehaves.
+/// Sets the faults of a host's disk.
 pub fn set_faults(host: HostId, faults: Faults) {
     with(|machine| machine.disks[host].faults = faults);
 }
 
-/// Leaves so many bytes free on the disk of a host.
-pub fn leave_room(host: HostId, bytes: u64) {
-    with(|machine| machine.disks[host].leave_room(bytes));
+/// Limits the free space on a host's disk.
+pub fn set_free_space(host: HostId, bytes: u64) {
+    with(|machine| machine.disks[host].set_free_space(bytes));
 }
 
-/// Flips a bit somewhere in the files of a host whose names end so; whether there was one.
-pub fn flip(host: HostId, ending: &str) -> bool {
-    with(|machine| {
-        let Machine { disks, random, .. } = machine;
-        disks[host].flip(random, ending)
-    })
+/// Flips a random bit in a file whose name ends with `suffix`. Returns false if no such file has data.
+pub fn flip_bit(host: HostId, suffix: &str) -> bool {
+    with(|machine| machine.disks[host].flip_bit(&mut machine.random, suffix))
 }
 
-/// All ways are as they should be again.
+/// Clears all link faults.
 pub fn heal_links() {
     with(|machine| machine.network.heal());
 }
 
-/// A disk is as it should be again.
+/// Clears the faults of a host's disk.
 pub fn heal_disk(host: HostId) {
     with(|machine| machine.disks[host].heal());
 }
 
-/// Sets a host's wall clock ahead or back by so many seconds.
+/// Sets the error of a host's wall clock.
 pub fn set_wall_clock(host: HostId, seconds: i64) {
-    with(|machine| machine.hosts[host].set = seconds * 1_000_000_000);
+    with(|machine| machine.hosts[host].clock_error = seconds * 1_000_000_000);
 }
 
-/// Puts a new disk in the place of a host's.
+/// Replaces a host's disk with an empty one.
 pub fn wipe(host: HostId) {
     with(|machine| machine.disks[host] = Disk::default());
 }
@@ -193,12 +184,12 @@ pub fn copy_disk(host: HostId) -> Disk {
     with(|machine| machine.disks[host].clone())
 }
 
-/// Puts a copy in the place of a host's disk.
+/// Replaces a host's disk with a copy.
 pub fn restore_disk(host: HostId, copy: Disk) {
     with(|machine| machine.disks[host] = copy);
 }
 
-/// All ways are fast and all disks are as they should be again.
+/// Clears all link, disk and clock faults, and resumes all hosts.
 pub fn heal() {
     with(|machine| {
         machine.network.heal();
@@ -206,7 +197,7 @@ pub fn heal() {
             disk.heal();
         }
         for host in &mut machine.hosts {
-            (host.paused, host.set) = (false, 0);
+            (host.paused, host.clock_error) = (false, 0);
         }
     });
 }

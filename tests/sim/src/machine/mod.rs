@@ -1,30 +1,29 @@
 //! Deterministic simulation of a cluster's threads, clocks, randomness, disks and network from one seed.
 //!
-//! The nodes run production code. [`calls`], [`files`], [`names`] and [`sockets`] override libc functions and
+//! The nodes run production code. [`calls`], [`files`], [`paths`] and [`sockets`] override libc functions and
 //! redirect them to the [`Machine`], so the core needs no simulation hooks and cannot miss one.
 //!
-//! All threads run cooperatively on one OS thread ([`turns`]), in seeded random order ([`threads`]). When all
+//! All threads run cooperatively on one OS thread ([`context`]), in seeded random order ([`threads`]). When all
 //! are blocked, time jumps to the next event. Calls take no simulated time unless the machine adds a delay.
 //!
 //! A [`host`] is a process and its computer. It can be killed, lose power, be paused, or have a skewed clock.
 
-// What stands in front of libc hands most calls on to it as they came, which is as sound as they were: that is not said each
-// time.
+// The overrides forward most calls to libc unchanged. That is as sound as the original call, and has no SAFETY comment.
 #[allow(unsafe_code, clippy::undocumented_unsafe_blocks)]
 mod calls;
+#[allow(unsafe_code)]
+mod context;
 mod disk;
 #[allow(unsafe_code, clippy::undocumented_unsafe_blocks)]
 mod files;
 mod host;
-#[allow(unsafe_code, clippy::undocumented_unsafe_blocks)]
-mod names;
 mod network;
 #[allow(unsafe_code, clippy::undocumented_unsafe_blocks)]
+mod paths;
+mod resources;
+#[allow(unsafe_code, clippy::undocumented_unsafe_blocks)]
 mod sockets;
-mod things;
 mod threads;
-#[allow(unsafe_code)]
-mod turns;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -37,68 +36,66 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use disk::Disk;
 use host::Host;
 use network::Network;
-use things::Things;
+use resources::Resources;
 use threads::Threads;
 
-pub use calls::{begin, exit, fix_addresses, have_same_surroundings, speak};
+pub use calls::{begin, disable_aslr, exit, reexec_deterministically, set_logging};
 pub use disk::Faults;
 pub use host::{
-    DRIFT, copy_disk, cut_power, delay_link, flip, heal, heal_disk, heal_links, kill, leave_room,
-    link, pause, restore_disk, resume, run_on, set_faults, set_wall_clock, spawn_on, wipe,
+    DRIFT, copy_disk, cut_power, delay_link, flip_bit, heal, heal_disk, heal_links, kill, link,
+    pause, restore_disk, resume, run_on, set_faults, set_free_space, set_wall_clock, spawn_on,
+    wipe,
 };
 pub use network::Link;
 
-/// Nanoseconds since the machine was switched on.
+/// Nanoseconds since the simulation started.
 type Time = u64;
 
-/// Which host: 0 is where the clients are, and the story itself.
+/// Identifies a host. Host 0 runs the clients and the scenario.
 pub type HostId = usize;
 
-/// What a thread is charged for a look at the clock, so that whoever waits by looking gets on.
-const LOOK: Time = 100;
+/// Each clock read advances time by this much, so that busy-waiting makes progress.
+const CLOCK_READ_COST: Time = 100;
 
-/// Everything there is.
+/// The whole simulation state.
 struct Machine {
     now: Time,
     random: SmallRng,
-    /// A hash of all that has happened.
+    /// A running hash of all events.
     trace: u64,
-    /// Each step of it, if somebody wants to compare: when, how many bytes, and the hash then.
+    /// With `--steps`: the time, size and running hash of each event.
     steps: Option<Vec<(Time, usize, u64)>>,
-    /// What happens when, by time and, at one time, in the order in which it was decided.
-    alarms: BTreeMap<(Time, u64), Alarm>,
-    decided: u64,
+    /// Pending timers, ordered by deadline and then by creation.
+    timers: BTreeMap<(Time, u64), Timer>,
+    timer_sequence: u64,
     threads: Threads,
     hosts: Vec<Host>,
     disks: Vec<Disk>,
-    things: Things,
+    resources: Resources,
     network: Network,
 }
 
-/// What happens at some time.
+/// A scheduled event.
 #[derive(Clone, Copy, Debug)]
-enum Alarm {
-    /// A thread has waited long enough, if it still waits for what it did then.
-    Enough { thread: usize, wait: u64 },
-    /// A connection is asked for.
+enum Timer {
+    /// A wait times out, unless it has already ended.
+    Timeout { thread: usize, wait: u64 },
+    /// A connection request reaches its destination.
     Dial { socket: u64, tries: u32 },
-    /// Something arrives at a socket.
-    Arrival { socket: u64 },
+    /// A packet reaches a socket.
+    Delivery { socket: u64 },
 }
 
 static MACHINE: Mutex<Option<Machine>> = Mutex::new(None);
 
-/// Only one thread runs, so nobody ever waits for this.
+/// Only one thread runs at a time, so this lock is never contended.
 fn machine() -> MutexGuard<'static, Option<Machine>> {
     MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does something to the machine.
-///
-/// # Panics
-/// If it is not switched on.
-fn with<T>(act: impl FnOnce(&mut Machine) -> T) -> T {
-    act(machine().as_mut().expect("the machine is on"))
+/// Runs `action` on the machine. Panics if the simulation has not started.
+fn with<T>(action: impl FnOnce(&mut Machine) -> T) -> T {
+    action(machine().as_mut().expect("the simulation has started"))
 }
 
 impl Machine {
@@ -110,11 +107,11 @@ impl Machine {
             random,
             trace: seed,
             steps: None,
-            alarms: BTreeMap::new(),
-            decided: 0,
+            timers: BTreeMap::new(),
+            timer_sequence: 0,
             threads: Threads::default(),
             disks: (0..hosts).map(|_| Disk::default()).collect(),
-            things: Things::default(),
+            resources: Resources::default(),
             network: Network::default(),
         }
     }
@@ -124,61 +121,60 @@ impl Machine {
         self.threads.add(host, random)
     }
 
-    fn alarm(&mut self, at: Time, alarm: Alarm) {
-        self.decided += 1;
-        self.alarms.insert((at, self.decided), alarm);
+    fn schedule(&mut self, at: Time, timer: Timer) {
+        self.timer_sequence += 1;
+        self.timers.insert((at, self.timer_sequence), timer);
     }
 
-    /// Lets happen what is due.
-    fn ring(&mut self) {
-        while let Some(entry) = self.alarms.first_entry()
+    fn fire_due_timers(&mut self) {
+        while let Some(entry) = self.timers.first_entry()
             && entry.key().0 <= self.now
         {
             match entry.remove() {
-                Alarm::Enough { thread, wait } => self.enough(thread, wait),
-                Alarm::Dial { socket, tries } => self.dial(socket, tries),
-                Alarm::Arrival { socket } => self.arrive(socket),
+                Timer::Timeout { thread, wait } => self.time_out(thread, wait),
+                Timer::Dial { socket, tries } => self.dial(socket, tries),
+                Timer::Delivery { socket } => self.deliver(socket),
             }
         }
     }
 
-    fn note(&mut self, what: &[u8]) {
-        self.trace = xxh3_64_with_seed(what, self.trace);
+    fn trace_event(&mut self, event: &[u8]) {
+        self.trace = xxh3_64_with_seed(event, self.trace);
         if let Some(steps) = &mut self.steps {
-            steps.push((self.now, what.len(), self.trace));
+            steps.push((self.now, event.len(), self.trace));
         }
     }
 
-    /// Time of that length, drawn from a range.
+    /// A random duration in `range`.
     fn draw(&mut self, range: &std::ops::Range<Duration>) -> Time {
         let (from, to) = (range.start.as_nanos() as Time, range.end.as_nanos() as Time);
         self.random.random_range(from..to.max(from + 1))
     }
 }
 
-/// How long the machine has been on.
+/// The simulated time since the start.
 pub fn elapsed() -> Duration {
     Duration::from_nanos(with(|machine| machine.now))
 }
 
-/// A hash of all that has happened: who ran when, and every byte sent and written.
+/// A hash of all scheduling decisions and all bytes sent and written.
 pub fn trace() -> u64 {
     with(|machine| machine.trace)
 }
 
-/// Remembers each step from now on.
-pub fn keep_steps() {
+/// Starts recording each step.
+pub fn record_steps() {
     with(|machine| machine.steps = Some(Vec::new()));
 }
 
-/// The steps that were remembered, a line each: nanoseconds, how many bytes of what happened there are, and a hash of all until then. Where two runs of a
-/// seed differ is where something got past the machine.
+/// The recorded steps, one per line: time in nanoseconds, event size and running hash. The first difference between two
+/// runs of a seed locates the nondeterminism.
 pub fn steps() -> String {
     let line = |(at, bytes, hash): (Time, usize, u64)| format!("{at} {bytes} {hash:016x}\n");
     with(|machine| machine.steps.take().unwrap_or_default().into_iter().map(line).collect())
 }
 
-/// The host of this thread, for what is said.
-pub fn whereabouts() -> HostId {
-    with(|machine| machine.threads.host(calls::me()))
+/// The host of this thread, for log lines.
+pub fn current_host() -> HostId {
+    with(|machine| machine.threads.host(calls::current_thread()))
 }

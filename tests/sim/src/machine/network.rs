@@ -11,31 +11,30 @@ use std::time::Duration;
 use libc::{EADDRINUSE, EAGAIN, ECONNREFUSED, ECONNRESET, ENOTCONN, EPIPE};
 use rand::RngExt;
 
-use super::things::Kind;
-use super::{Alarm, HostId, Machine, Time};
+use super::resources::Kind;
+use super::{HostId, Machine, Time, Timer};
 
-/// What may be under way in one direction, in bytes.
+/// The limit on in-flight bytes per direction.
 const WINDOW: usize = 1 << 20;
-/// After how long what was lost is sent again, at first and at last.
-const AGAIN: [Time; 2] = [200_000_000, 6_400_000_000];
-/// After how long a connection is asked for again.
-const DIAL_AGAIN: Time = 1_000_000_000;
-/// How long a way within one host is.
-const INSIDE: Range<Duration> = Duration::from_micros(10)..Duration::from_micros(30);
+/// The initial and the maximum retransmission timeout.
+const RETRANSMIT_TIMEOUT: [Time; 2] = [200_000_000, 6_400_000_000];
+/// The initial retry interval of a connection request.
+const CONNECT_RETRY: Time = 1_000_000_000;
+const LOOPBACK_DELAY: Range<Duration> = Duration::from_micros(10)..Duration::from_micros(30);
 
-type Answer<T> = Result<T, i32>;
+type SysResult<T> = Result<T, i32>;
 
-/// How the way from one host to another is.
+/// One direction of the link between two hosts.
 #[derive(Clone, Debug)]
 pub struct Link {
-    /// How long it takes.
+    /// The one-way latency.
     pub delay: Range<Duration>,
-    /// How many of a thousand packets are lost; with 1000 nothing arrives.
+    /// Losses per 1000 packets.
     pub lost: u32,
 }
 
 impl Link {
-    /// Nothing arrives.
+    /// A link that drops every packet.
     pub fn cut() -> Link {
         Link { lost: 1000, ..Link::default() }
     }
@@ -55,56 +54,54 @@ pub(super) struct AddedDelay {
     pub(super) during: Range<Time>,
 }
 
-/// One end of a connection, or where connections are taken.
+/// One end of a connection, or a listener.
 #[derive(Default)]
 pub(super) struct Socket {
-    pub(super) own: Option<SocketAddrV4>,
-    pub(super) other: Option<SocketAddrV4>,
+    pub(super) local: Option<SocketAddrV4>,
+    pub(super) remote: Option<SocketAddrV4>,
     peer: Option<u64>,
-    /// Connections that nobody has taken yet, if any are taken here.
+    /// The accept queue, if this is a listener.
     backlog: Option<VecDeque<u64>>,
-    arrived: VecDeque<u8>,
+    receive_buffer: VecDeque<u8>,
     open: bool,
-    /// Whether nothing more will arrive.
-    ended: bool,
+    eof: bool,
     error: i32,
-    /// Whether somebody waits for room to send.
-    stuck: bool,
+    /// Whether a sender is waiting for window space.
+    send_blocked: bool,
 }
 
 impl Socket {
     pub(super) fn is_readable(&self) -> bool {
         let waiting = self.backlog.as_ref().is_some_and(|backlog| !backlog.is_empty());
-        waiting || !self.arrived.is_empty() || self.has_ended()
+        waiting || !self.receive_buffer.is_empty() || self.is_read_closed()
     }
 
     pub(super) fn is_writable(&self) -> bool {
-        (self.open && !self.stuck) || self.error != 0
+        (self.open && !self.send_blocked) || self.error != 0
     }
 
-    pub(super) fn has_ended(&self) -> bool {
-        self.ended || self.error != 0
+    pub(super) fn is_read_closed(&self) -> bool {
+        self.eof || self.error != 0
     }
 
     pub(super) fn is_broken(&self) -> bool {
         self.error != 0
     }
 
-    /// What went wrong, told once.
+    /// Returns the pending error, and clears it if the socket is connected.
     pub(super) fn take_error(&mut self) -> i32 {
         if self.open { std::mem::take(&mut self.error) } else { self.error }
     }
 }
 
-/// What is on its way to one socket.
+/// The packets in flight to one socket.
 struct Flow {
     from: HostId,
     to: HostId,
     sender: u64,
     packets: VecDeque<(Time, Packet)>,
     bytes: usize,
-    /// After how long what was lost is sent again.
-    again: Time,
+    retry_after: Time,
 }
 
 enum Packet {
@@ -112,7 +109,7 @@ enum Packet {
     End,
 }
 
-/// All that is under way, by where it goes.
+/// The links, and the packets in flight by destination socket.
 #[derive(Default)]
 pub(super) struct Network {
     flows: BTreeMap<u64, Flow>,
@@ -132,18 +129,17 @@ impl Network {
 
     fn link(&self, from: HostId, to: HostId) -> Link {
         if from == to {
-            return Link { delay: INSIDE, lost: 0 };
+            return Link { delay: LOOPBACK_DELAY, lost: 0 };
         }
         self.links.get(&(from, to)).cloned().unwrap_or_default()
     }
 
-    /// What a host without power had sent, or had not taken yet.
-    pub(super) fn forget(&mut self, host: HostId) {
+    /// Drops the packets in flight from a host that lost power.
+    pub(super) fn drop_flows_from(&mut self, host: HostId) {
         self.flows.retain(|_, flow| flow.from != host);
     }
 }
 
-/// The address of a host.
 fn address(host: HostId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, host as u8 + 1)
 }
@@ -153,8 +149,8 @@ fn host_at(address: Ipv4Addr) -> HostId {
 }
 
 impl Machine {
-    /// Whether something is lost between two hosts just now.
-    fn loses(&mut self, from: HostId, to: HostId) -> bool {
+    /// Decides at random whether the link drops a packet.
+    fn drops_packet(&mut self, from: HostId, to: HostId) -> bool {
         let lost = self.network.link(from, to).lost;
         lost > 0 && self.random.random_range(0..1000) < lost
     }
@@ -167,124 +163,124 @@ impl Machine {
         added.map_or(0, |added| added.delay) + self.draw(&delay)
     }
 
-    fn own_address(&mut self, host: HostId) -> SocketAddrV4 {
+    fn ephemeral_address(&mut self, host: HostId) -> SocketAddrV4 {
         self.network.ports = self.network.ports.wrapping_add(1) % 20_000;
         SocketAddrV4::new(address(host), 40_000 + self.network.ports)
     }
 
-    pub(super) fn bind(&mut self, socket: u64, wanted: SocketAddrV4) -> Answer<()> {
-        let host = self.things.get(socket).map_or(0, |thing| thing.host);
-        let taken = self.things.sockets().any(|(_, _, other)| {
-            other.own == Some(wanted) && other.backlog.is_some() && wanted.port() != 0
+    pub(super) fn bind(&mut self, socket: u64, requested: SocketAddrV4) -> SysResult<()> {
+        let host = self.resources.get(socket).map_or(0, |resource| resource.host);
+        let in_use = self.resources.sockets().any(|(_, _, other)| {
+            other.local == Some(requested) && other.backlog.is_some() && requested.port() != 0
         });
-        if taken {
+        if in_use {
             return Err(EADDRINUSE);
         }
-        let own = if wanted.port() == 0 { self.own_address(host) } else { wanted };
-        let socket = self.things.socket(socket).ok_or(ENOTCONN)?;
-        socket.own = Some(own);
+        let local = if requested.port() == 0 { self.ephemeral_address(host) } else { requested };
+        let socket = self.resources.socket(socket).ok_or(ENOTCONN)?;
+        socket.local = Some(local);
         Ok(())
     }
 
     pub(super) fn listen(&mut self, socket: u64) {
-        if let Some(socket) = self.things.socket(socket) {
+        if let Some(socket) = self.resources.socket(socket) {
             socket.backlog = Some(VecDeque::new());
         }
     }
 
     pub(super) fn connect(&mut self, socket: u64, to: SocketAddrV4) {
-        let from = self.things.get(socket).map_or(0, |thing| thing.host);
-        let own = self.own_address(from);
-        if let Some(socket) = self.things.socket(socket) {
-            (socket.own, socket.other) = (socket.own.or(Some(own)), Some(to));
+        let from = self.resources.get(socket).map_or(0, |resource| resource.host);
+        let local = self.ephemeral_address(from);
+        if let Some(socket) = self.resources.socket(socket) {
+            (socket.local, socket.remote) = (socket.local.or(Some(local)), Some(to));
         }
         let at = self.now + self.delay(from, host_at(to.ip().to_owned()));
-        self.alarm(at, Alarm::Dial { socket, tries: 0 });
+        self.schedule(at, Timer::Dial { socket, tries: 0 });
     }
 
-    /// A connection is asked for where it leads to.
+    /// Delivers a connection request, or schedules a retry if it is lost.
     pub(super) fn dial(&mut self, socket: u64, tries: u32) {
-        let Some(from) = self.things.get(socket).map(|thing| thing.host) else { return };
-        let Some((own, to)) =
-            self.things.socket(socket).and_then(|socket| socket.own.zip(socket.other))
+        let Some(from) = self.resources.get(socket).map(|resource| resource.host) else { return };
+        let Some((local, to)) =
+            self.resources.socket(socket).and_then(|socket| socket.local.zip(socket.remote))
         else {
             return;
         };
         let host = host_at(to.ip().to_owned());
-        if self.loses(from, host) || self.loses(host, from) {
-            let again = self.now + (DIAL_AGAIN << tries.min(5));
-            return self.alarm(again, Alarm::Dial { socket, tries: tries + 1 });
+        if self.drops_packet(from, host) || self.drops_packet(host, from) {
+            let retry_after = self.now + (CONNECT_RETRY << tries.min(5));
+            return self.schedule(retry_after, Timer::Dial { socket, tries: tries + 1 });
         }
-        let mut listening = self.things.sockets();
-        let door = listening.find(|(_, _, other)| other.own == Some(to) && other.backlog.is_some());
-        let door = door.map(|(door, _, _)| door);
+        let mut listening = self.resources.sockets();
+        let listener =
+            listening.find(|(_, _, other)| other.local == Some(to) && other.backlog.is_some());
+        let listener = listener.map(|(listener, _, _)| listener);
         drop(listening);
-        match door {
-            Some(door) => {
+        match listener {
+            Some(listener) => {
                 let accepted = Socket {
-                    own: Some(to),
-                    other: Some(own),
+                    local: Some(to),
+                    remote: Some(local),
                     peer: Some(socket),
                     open: true,
                     ..Socket::default()
                 };
-                let accepted = self.things.add(host, Kind::Socket(accepted));
+                let accepted = self.resources.add(host, Kind::Socket(accepted));
                 for (from, to, sender, target) in
                     [(from, host, socket, accepted), (host, from, accepted, socket)]
                 {
-                    let (packets, again) = (VecDeque::new(), AGAIN[0]);
-                    let flow = Flow { from, to, sender, packets, bytes: 0, again };
+                    let (packets, retry_after) = (VecDeque::new(), RETRANSMIT_TIMEOUT[0]);
+                    let flow = Flow { from, to, sender, packets, bytes: 0, retry_after };
                     self.network.flows.insert(target, flow);
                 }
                 if let Some(backlog) =
-                    self.things.socket(door).and_then(|door| door.backlog.as_mut())
+                    self.resources.socket(listener).and_then(|listener| listener.backlog.as_mut())
                 {
                     backlog.push_back(accepted);
                 }
-                if let Some(socket) = self.things.socket(socket) {
+                if let Some(socket) = self.resources.socket(socket) {
                     (socket.peer, socket.open) = (Some(accepted), true);
                 }
-                self.tell(door);
+                self.notify(listener);
             }
             None => {
-                if let Some(socket) = self.things.socket(socket) {
+                if let Some(socket) = self.resources.socket(socket) {
                     socket.error = ECONNREFUSED;
                 }
             }
         }
-        self.tell(socket);
+        self.notify(socket);
     }
 
-    /// The next connection that somebody has asked for.
-    pub(super) fn accept(&mut self, door: u64) -> Answer<u64> {
-        let door = self.things.socket(door).ok_or(ENOTCONN)?;
-        let backlog = door.backlog.as_mut().ok_or(ENOTCONN)?;
+    pub(super) fn accept(&mut self, listener: u64) -> SysResult<u64> {
+        let listener = self.resources.socket(listener).ok_or(ENOTCONN)?;
+        let backlog = listener.backlog.as_mut().ok_or(ENOTCONN)?;
         backlog.pop_front().ok_or(EAGAIN)
     }
 
-    pub(super) fn send(&mut self, number: u64, bytes: &[u8]) -> Answer<usize> {
-        let socket = self.things.socket(number).ok_or(ENOTCONN)?;
+    pub(super) fn send(&mut self, id: u64, bytes: &[u8]) -> SysResult<usize> {
+        let socket = self.resources.socket(id).ok_or(ENOTCONN)?;
         if socket.error != 0 {
             return Err(EPIPE);
         }
-        let peer = socket.peer.ok_or(if socket.other.is_some() { EAGAIN } else { ENOTCONN })?;
-        let unread = self.things.socket(peer).map_or(0, |peer| peer.arrived.len());
+        let peer = socket.peer.ok_or(if socket.remote.is_some() { EAGAIN } else { ENOTCONN })?;
+        let unread = self.resources.socket(peer).map_or(0, |peer| peer.receive_buffer.len());
         let Some(flow) = self.network.flows.get(&peer) else { return Err(EPIPE) };
         let length = bytes.len().min(WINDOW.saturating_sub(flow.bytes + unread));
         if length < bytes.len()
-            && let Some(socket) = self.things.socket(number)
+            && let Some(socket) = self.resources.socket(id)
         {
-            socket.stuck = true;
+            socket.send_blocked = true;
         }
         if length == 0 {
             return Err(EAGAIN);
         }
-        self.note(&bytes[..length]);
-        self.put(peer, Packet::Bytes(bytes[..length].to_vec()));
+        self.trace_event(&bytes[..length]);
+        self.enqueue(peer, Packet::Bytes(bytes[..length].to_vec()));
         Ok(length)
     }
 
-    fn put(&mut self, to: u64, packet: Packet) {
+    fn enqueue(&mut self, to: u64, packet: Packet) {
         let Some(flow) = self.network.flows.get(&to) else { return };
         let (from, host) = (flow.from, flow.to);
         let at = self.now + self.delay(from, host);
@@ -295,26 +291,26 @@ impl Machine {
         }
         flow.packets.push_back((at, packet));
         if flow.packets.len() == 1 {
-            self.alarm(at, Alarm::Arrival { socket: to });
+            self.schedule(at, Timer::Delivery { socket: to });
         }
     }
 
-    /// Something arrives, if it is not lost.
-    pub(super) fn arrive(&mut self, to: u64) {
+    /// Delivers the packets that are due, or schedules a retransmission.
+    pub(super) fn deliver(&mut self, to: u64) {
         let Some(flow) = self.network.flows.get(&to) else { return };
-        let (from, host, sender, again) = (flow.from, flow.to, flow.sender, flow.again);
-        if self.loses(from, host) {
-            let at = self.now + again;
+        let (from, host, sender, retry_after) = (flow.from, flow.to, flow.sender, flow.retry_after);
+        if self.drops_packet(from, host) {
+            let at = self.now + retry_after;
             if let Some(flow) = self.network.flows.get_mut(&to) {
-                flow.again = (again * 2).min(AGAIN[1]);
+                flow.retry_after = (retry_after * 2).min(RETRANSMIT_TIMEOUT[1]);
             }
-            return self.alarm(at, Alarm::Arrival { socket: to });
+            return self.schedule(at, Timer::Delivery { socket: to });
         }
         let now = self.now;
         let Some(flow) = self.network.flows.get_mut(&to) else { return };
-        flow.again = AGAIN[0];
-        let Some(socket) = self.things.socket(to) else {
-            // Nobody is there any more, and says so.
+        flow.retry_after = RETRANSMIT_TIMEOUT[0];
+        let Some(socket) = self.resources.socket(to) else {
+            // The receiving socket is gone, so reset the connection.
             self.network.flows.remove(&to);
             return self.reset(sender);
         };
@@ -324,59 +320,59 @@ impl Machine {
             match flow.packets.pop_front() {
                 Some((_, Packet::Bytes(bytes))) => {
                     flow.bytes -= bytes.len();
-                    socket.arrived.extend(bytes);
+                    socket.receive_buffer.extend(bytes);
                 }
-                _ => socket.ended = true,
+                _ => socket.eof = true,
             }
         }
         let next = flow.packets.front().map(|(at, _)| *at);
         if let Some(at) = next {
-            self.alarm(at, Alarm::Arrival { socket: to });
+            self.schedule(at, Timer::Delivery { socket: to });
         }
-        self.tell(to);
+        self.notify(to);
     }
 
-    fn reset(&mut self, number: u64) {
-        if let Some(socket) = self.things.socket(number) {
+    fn reset(&mut self, id: u64) {
+        if let Some(socket) = self.resources.socket(id) {
             socket.error = ECONNRESET;
-            self.tell(number);
+            self.notify(id);
         }
     }
 
-    pub(super) fn receive(&mut self, number: u64, buffer: &mut [u8]) -> Answer<usize> {
-        let socket = self.things.socket(number).ok_or(ENOTCONN)?;
-        let length = buffer.len().min(socket.arrived.len());
+    pub(super) fn receive(&mut self, id: u64, buffer: &mut [u8]) -> SysResult<usize> {
+        let socket = self.resources.socket(id).ok_or(ENOTCONN)?;
+        let length = buffer.len().min(socket.receive_buffer.len());
         if length == 0 {
             return match socket {
                 Socket { error, .. } if *error != 0 => Err(*error),
-                Socket { ended: true, .. } => Ok(0),
+                Socket { eof: true, .. } => Ok(0),
                 _ => Err(EAGAIN),
             };
         }
-        let (front, back) = socket.arrived.as_slices();
+        let (front, back) = socket.receive_buffer.as_slices();
         let middle = front.len().min(length);
         buffer[..middle].copy_from_slice(&front[..middle]);
         buffer[middle..length].copy_from_slice(&back[..length - middle]);
-        socket.arrived.drain(..length);
+        socket.receive_buffer.drain(..length);
         let peer = socket.peer.unwrap_or_default();
-        if let Some(sender) = self.things.socket(peer)
-            && std::mem::take(&mut sender.stuck)
+        if let Some(sender) = self.resources.socket(peer)
+            && std::mem::take(&mut sender.send_blocked)
         {
-            self.tell(peer);
+            self.notify(peer);
         }
         Ok(length)
     }
 
-    /// This end says nothing more. What it has said still arrives.
-    pub(super) fn hang_up(&mut self, number: u64) {
-        let Some(socket) = self.things.socket(number) else { return };
+    /// Sends EOF. Data in flight is still delivered.
+    pub(super) fn shutdown(&mut self, id: u64) {
+        let Some(socket) = self.resources.socket(id) else { return };
         let (peer, backlog) = (socket.peer, socket.backlog.take());
         if let Some(peer) = peer {
-            self.put(peer, Packet::End);
+            self.enqueue(peer, Packet::End);
         }
         for waiting in backlog.into_iter().flatten() {
-            self.hang_up(waiting);
-            self.things.remove(waiting);
+            self.shutdown(waiting);
+            self.resources.remove(waiting);
         }
     }
 }

@@ -8,25 +8,25 @@ use libc::{
     ssize_t,
 };
 
-use super::calls::{fail, is_inside, real};
-use super::files::{describe, here, is_ours};
+use super::calls::{fail, in_simulation, real};
+use super::files::{allocate_fd, is_simulated, thread_host};
 use super::network::Socket;
-use super::things::{Kind, Poll};
-use super::threads::{self, Reason};
+use super::resources::{Kind, Poll};
+use super::threads::{self, WaitReason};
 use super::{Machine, with};
 
 /// # Safety
-/// There must be an address of the internet there.
+/// `from` must point to a `sockaddr_in`.
 unsafe fn address(from: *const sockaddr) -> SocketAddrV4 {
     let from = unsafe { &*from.cast::<sockaddr_in>() };
-    assert_eq!(c_int::from(from.sin_family), libc::AF_INET, "only this kind is known here");
+    assert_eq!(c_int::from(from.sin_family), libc::AF_INET, "only IPv4 is supported");
     let ip = Ipv4Addr::from(from.sin_addr.s_addr.to_ne_bytes());
     SocketAddrV4::new(ip, u16::from_be(from.sin_port))
 }
 
 /// # Safety
-/// There must be room for it, or nobody asks.
-unsafe fn tell_address(address: Option<SocketAddrV4>, to: *mut sockaddr, length: *mut socklen_t) {
+/// Unless `to` is null, it must point to a writable `sockaddr_in`, and `length` must be writable.
+unsafe fn write_address(address: Option<SocketAddrV4>, to: *mut sockaddr, length: *mut socklen_t) {
     let Some(address) = address.filter(|_| !to.is_null()) else { return };
     unsafe {
         let to = &mut *to.cast::<sockaddr_in>();
@@ -37,28 +37,33 @@ unsafe fn tell_address(address: Option<SocketAddrV4>, to: *mut sockaddr, length:
     }
 }
 
-fn number(descriptor: c_int) -> Option<u64> {
-    with(|machine| machine.things.of(descriptor))
+fn resource_id(descriptor: c_int) -> Option<u64> {
+    with(|machine| machine.resources.id_of(descriptor))
+}
+
+/// Runs `action` with the resource id of a descriptor.
+fn with_resource<T>(
+    descriptor: c_int,
+    action: impl FnOnce(&mut Machine, u64) -> Result<T, c_int>,
+) -> Result<T, c_int> {
+    let id = resource_id(descriptor).ok_or(EBADF)?;
+    with(|machine| action(machine, id))
 }
 
 fn add(kind: Kind) -> c_int {
-    describe(with(|machine| {
-        let host = here(machine);
-        machine.things.add(host, kind)
+    allocate_fd(with(|machine| {
+        let host = thread_host(machine);
+        machine.resources.add(host, kind)
     }))
 }
 
-fn done(result: Result<(), c_int>) -> c_int {
-    result.map_or_else(fail, |()| 0)
-}
-
-fn moved(result: Result<usize, c_int>) -> ssize_t {
+fn to_byte_count(result: Result<usize, c_int>) -> ssize_t {
     result.map_or_else(|error| fail(error) as ssize_t, |bytes| bytes as ssize_t)
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int {
-    if !is_inside() {
+    if !in_simulation() {
         return unsafe {
             real!("socket": fn(c_int, c_int, c_int) -> c_int)(domain, kind, protocol)
         };
@@ -68,33 +73,33 @@ unsafe extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_in
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn bind(descriptor: c_int, to: *const sockaddr, length: socklen_t) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("bind": fn(c_int, *const sockaddr, socklen_t) -> c_int);
         return unsafe { real(descriptor, to, length) };
     }
-    // SAFETY: the caller says where.
+    // SAFETY: the caller passes a valid address.
     let to = unsafe { address(to) };
-    done(number(descriptor).ok_or(EBADF).and_then(|number| with(|m| m.bind(number, to))))
+    with_resource(descriptor, |machine, id| machine.bind(id, to)).map_or_else(fail, |()| 0)
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn listen(descriptor: c_int, backlog: c_int) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         return unsafe { real!("listen": fn(c_int, c_int) -> c_int)(descriptor, backlog) };
     }
-    number(descriptor).into_iter().for_each(|number| with(|machine| machine.listen(number)));
+    resource_id(descriptor).into_iter().for_each(|id| with(|machine| machine.listen(id)));
     0
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn connect(descriptor: c_int, to: *const sockaddr, length: socklen_t) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("connect": fn(c_int, *const sockaddr, socklen_t) -> c_int);
         return unsafe { real(descriptor, to, length) };
     }
-    // SAFETY: the caller says where.
+    // SAFETY: the caller passes a valid address.
     let to = unsafe { address(to) };
-    number(descriptor).into_iter().for_each(|number| with(|machine| machine.connect(number, to)));
+    resource_id(descriptor).into_iter().for_each(|id| with(|machine| machine.connect(id, to)));
     fail(EINPROGRESS)
 }
 
@@ -105,38 +110,37 @@ unsafe extern "C" fn accept4(
     length: *mut socklen_t,
     flags: c_int,
 ) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("accept4": fn(c_int, *mut sockaddr, *mut socklen_t, c_int) -> c_int);
         return unsafe { real(descriptor, from, length, flags) };
     }
-    let accepted = number(descriptor).ok_or(EBADF).and_then(|door| with(|m| m.accept(door)));
-    match accepted {
+    match with_resource(descriptor, Machine::accept) {
         Ok(accepted) => {
-            let other = with(|machine| machine.things.socket(accepted).and_then(|one| one.other));
-            // SAFETY: as the caller has it.
-            unsafe { tell_address(other, from, length) };
-            describe(accepted)
+            let peer = with(|machine| machine.resources.socket(accepted)?.remote);
+            // SAFETY: the caller passes a writable address buffer or null.
+            unsafe { write_address(peer, from, length) };
+            allocate_fd(accepted)
         }
         Err(error) => fail(error),
     }
 }
 
-/// Tells one of the two addresses of a socket.
+/// Writes the local or peer address of a socket.
 ///
 /// # Safety
-/// As [`tell_address`].
+/// See [`write_address`].
 unsafe fn name_of(
     descriptor: c_int,
     which: fn(&Socket) -> Option<SocketAddrV4>,
     to: *mut sockaddr,
     length: *mut socklen_t,
 ) -> c_int {
-    let number = number(descriptor).unwrap_or_default();
-    let name = with(|machine| machine.things.socket(number).and_then(|socket| which(socket)));
+    let id = resource_id(descriptor).unwrap_or_default();
+    let name = with(|machine| machine.resources.socket(id).and_then(|socket| which(socket)));
     if name.is_none() {
         return fail(ENOTCONN);
     }
-    unsafe { tell_address(name, to, length) };
+    unsafe { write_address(name, to, length) };
     0
 }
 
@@ -146,11 +150,11 @@ unsafe extern "C" fn getsockname(
     to: *mut sockaddr,
     length: *mut socklen_t,
 ) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("getsockname": fn(c_int, *mut sockaddr, *mut socklen_t) -> c_int);
         return unsafe { real(descriptor, to, length) };
     }
-    unsafe { name_of(descriptor, |socket| socket.own, to, length) }
+    unsafe { name_of(descriptor, |socket| socket.local, to, length) }
 }
 
 #[unsafe(no_mangle)]
@@ -159,11 +163,11 @@ unsafe extern "C" fn getpeername(
     to: *mut sockaddr,
     length: *mut socklen_t,
 ) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("getpeername": fn(c_int, *mut sockaddr, *mut socklen_t) -> c_int);
         return unsafe { real(descriptor, to, length) };
     }
-    unsafe { name_of(descriptor, |socket| socket.other, to, length) }
+    unsafe { name_of(descriptor, |socket| socket.remote, to, length) }
 }
 
 #[unsafe(no_mangle)]
@@ -174,7 +178,7 @@ unsafe extern "C" fn setsockopt(
     value: *const c_void,
     length: socklen_t,
 ) -> c_int {
-    if is_ours(descriptor) {
+    if is_simulated(descriptor) {
         return 0;
     }
     let real = real!("setsockopt": fn(c_int, c_int, c_int, *const c_void, socklen_t) -> c_int);
@@ -189,22 +193,22 @@ unsafe extern "C" fn getsockopt(
     value: *mut c_void,
     length: *mut socklen_t,
 ) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real =
             real!("getsockopt": fn(c_int, c_int, c_int, *mut c_void, *mut socklen_t) -> c_int);
         return unsafe { real(descriptor, level, name, value, length) };
     }
-    let number = number(descriptor).unwrap_or_default();
-    let error = with(|machine| machine.things.socket(number).map(Socket::take_error));
-    let told = if name == libc::SO_ERROR { error.unwrap_or_default() } else { 0 };
-    // SAFETY: every option that is asked for has the size of a number.
-    unsafe { *value.cast::<c_int>() = told };
+    let id = resource_id(descriptor).unwrap_or_default();
+    let error = with(|machine| machine.resources.socket(id).map(Socket::take_error));
+    let option_value = if name == libc::SO_ERROR { error.unwrap_or_default() } else { 0 };
+    // SAFETY: every queried option is a `c_int`.
+    unsafe { *value.cast::<c_int>() = option_value };
     0
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn ioctl(descriptor: c_int, request: c_ulong, argument: usize) -> c_int {
-    if is_ours(descriptor) {
+    if is_simulated(descriptor) {
         return 0;
     }
     unsafe { real!("ioctl": fn(c_int, c_ulong, usize) -> c_int)(descriptor, request, argument) }
@@ -212,11 +216,11 @@ unsafe extern "C" fn ioctl(descriptor: c_int, request: c_ulong, argument: usize)
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn shutdown(descriptor: c_int, how: c_int) -> c_int {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         return unsafe { real!("shutdown": fn(c_int, c_int) -> c_int)(descriptor, how) };
     }
     if how != libc::SHUT_RD {
-        number(descriptor).into_iter().for_each(|number| with(|machine| machine.hang_up(number)));
+        resource_id(descriptor).into_iter().for_each(|id| with(|machine| machine.shutdown(id)));
     }
     0
 }
@@ -228,13 +232,13 @@ unsafe extern "C" fn recv(
     length: size_t,
     flags: c_int,
 ) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("recv": fn(c_int, *mut c_void, size_t, c_int) -> ssize_t);
         return unsafe { real(descriptor, buffer, length, flags) };
     }
-    // SAFETY: the caller has so much room.
+    // SAFETY: the caller passes `length` writable bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
-    moved(number(descriptor).ok_or(EBADF).and_then(|number| with(|m| m.receive(number, buffer))))
+    to_byte_count(with_resource(descriptor, |machine, id| machine.receive(id, buffer)))
 }
 
 #[unsafe(no_mangle)]
@@ -244,33 +248,33 @@ unsafe extern "C" fn send(
     length: size_t,
     flags: c_int,
 ) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("send": fn(c_int, *const c_void, size_t, c_int) -> ssize_t);
         return unsafe { real(descriptor, bytes, length, flags) };
     }
-    // SAFETY: the caller has so many bytes.
+    // SAFETY: the caller passes `length` readable bytes.
     let bytes = unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), length) };
-    moved(number(descriptor).ok_or(EBADF).and_then(|number| with(|m| m.send(number, bytes))))
+    to_byte_count(with_resource(descriptor, |machine, id| machine.send(id, bytes)))
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn writev(descriptor: c_int, parts: *const iovec, count: c_int) -> ssize_t {
-    if !is_ours(descriptor) {
+    if !is_simulated(descriptor) {
         let real = real!("writev": fn(c_int, *const iovec, c_int) -> ssize_t);
         return unsafe { real(descriptor, parts, count) };
     }
-    // SAFETY: the caller has so many parts, each of so many bytes.
+    // SAFETY: the caller passes `count` entries, each with `iov_len` readable bytes.
     let parts = unsafe { std::slice::from_raw_parts(parts, count as usize) };
     let part = |part: &iovec| unsafe {
         std::slice::from_raw_parts(part.iov_base.cast::<u8>(), part.iov_len)
     };
     let bytes = parts.iter().map(part).collect::<Vec<_>>().concat();
-    moved(number(descriptor).ok_or(EBADF).and_then(|number| with(|m| m.send(number, &bytes))))
+    to_byte_count(with_resource(descriptor, |machine, id| machine.send(id, &bytes)))
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn eventfd(value: c_uint, flags: c_int) -> c_int {
-    if !is_inside() {
+    if !in_simulation() {
         return unsafe { real!("eventfd": fn(c_uint, c_int) -> c_int)(value, flags) };
     }
     add(Kind::Event(value.into()))
@@ -278,7 +282,7 @@ unsafe extern "C" fn eventfd(value: c_uint, flags: c_int) -> c_int {
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn epoll_create1(flags: c_int) -> c_int {
-    if !is_inside() {
+    if !in_simulation() {
         return unsafe { real!("epoll_create1": fn(c_int) -> c_int)(flags) };
     }
     add(Kind::Poll(Poll::default()))
@@ -291,17 +295,19 @@ unsafe extern "C" fn epoll_ctl(
     descriptor: c_int,
     event: *mut epoll_event,
 ) -> c_int {
-    if !is_ours(poll) {
+    if !is_simulated(poll) {
         let real = real!("epoll_ctl": fn(c_int, c_int, c_int, *mut epoll_event) -> c_int);
         return unsafe { real(poll, operation, descriptor, event) };
     }
-    let (Some(poll), Some(thing)) = (number(poll), number(descriptor)) else { return fail(EBADF) };
-    let wanted = match operation {
+    let (Some(poll), Some(resource)) = (resource_id(poll), resource_id(descriptor)) else {
+        return fail(EBADF);
+    };
+    let interest = match operation {
         libc::EPOLL_CTL_DEL => None,
-        // SAFETY: the caller says what is wanted.
+        // SAFETY: the caller passes a valid `epoll_event`.
         _ => Some(unsafe { ((*event).events, (*event).u64) }),
     };
-    with(|machine| machine.watch(poll, thing, wanted));
+    with(|machine| machine.watch(poll, resource, interest));
     0
 }
 
@@ -309,34 +315,35 @@ unsafe extern "C" fn epoll_ctl(
 unsafe extern "C" fn epoll_wait(
     poll: c_int,
     events: *mut epoll_event,
-    most: c_int,
-    patience: c_int,
+    max_events: c_int,
+    timeout_ms: c_int,
 ) -> c_int {
-    if !is_ours(poll) {
+    if !is_simulated(poll) {
         let real = real!("epoll_wait": fn(c_int, *mut epoll_event, c_int, c_int) -> c_int);
-        return unsafe { real(poll, events, most, patience) };
+        return unsafe { real(poll, events, max_events, timeout_ms) };
     }
-    let Some(number) = number(poll) else { return fail(EBADF) };
-    let look = |machine: &mut Machine| {
-        machine.ring();
-        machine.happened(number, most as usize)
+    let Some(id) = resource_id(poll) else { return fail(EBADF) };
+    let poll_events = |machine: &mut Machine| {
+        machine.fire_due_timers();
+        machine.take_events(id, max_events as usize)
     };
-    let until = (patience >= 0).then(|| with(|machine| machine.now + patience as u64 * 1_000_000));
-    if patience == 0 {
-        // Whoever only looks has something else to do, and may be waiting for somebody all the same.
-        threads::give_way();
+    let until =
+        (timeout_ms >= 0).then(|| with(|machine| machine.now + timeout_ms as u64 * 1_000_000));
+    if timeout_ms == 0 {
+        // A thread that polls without blocking may be busy-waiting for another.
+        threads::yield_now();
     }
-    let mut happened = with(look);
-    while happened.is_empty() && patience != 0 {
-        let woken = threads::wait(Reason::Poll(number), until);
-        happened = with(look);
+    let mut ready = with(poll_events);
+    while ready.is_empty() && timeout_ms != 0 {
+        let woken = threads::wait(WaitReason::Poll(id), until);
+        ready = with(poll_events);
         if !woken {
             break;
         }
     }
-    for (at, (found, data)) in happened.iter().enumerate() {
-        // SAFETY: the caller has room for so many.
+    for (at, (found, data)) in ready.iter().enumerate() {
+        // SAFETY: the number of events is limited to the capacity of the caller's buffer.
         unsafe { *events.add(at) = epoll_event { events: *found, u64: *data } };
     }
-    happened.len() as c_int
+    ready.len() as c_int
 }

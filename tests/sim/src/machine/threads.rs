@@ -4,26 +4,26 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
 
-use super::calls::me;
-use super::turns::Lent;
-use super::{Alarm, HostId, Machine, Time, with};
+use super::calls::current_thread;
+use super::context::Context;
+use super::{HostId, Machine, Time, Timer, with};
 
-/// What it costs to change from one thread to another.
-const SWITCH: Time = 1_000;
+/// The simulated time of a context switch.
+const SWITCH_COST: Time = 1_000;
 
-/// No story takes longer, unless somebody waits for what never comes.
-const LONGEST: Time = 3_600_000_000_000;
+/// A scenario that takes longer is stuck.
+const TIME_LIMIT: Time = 3_600_000_000_000;
 
-/// What a thread may wait for.
+/// The reason a thread is blocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reason {
-    /// That somebody wakes those who wait at that address.
+pub(super) enum WaitReason {
+    /// A futex at this address.
     Futex(usize),
-    /// That something happens to what a poll watches.
+    /// An event of this epoll instance.
     Poll(u64),
-    /// The end of another thread.
-    End(usize),
-    /// Only that time goes by.
+    /// The exit of this thread.
+    Join(usize),
+    /// A sleep.
     Time,
 }
 
@@ -31,30 +31,30 @@ pub(super) enum Reason {
 enum State {
     Ready,
     Running,
-    Waiting(Reason),
-    /// Ended, or killed.
-    Gone,
+    Waiting(WaitReason),
+    /// Exited or killed.
+    Exited,
 }
 
 struct Thread {
     host: HostId,
     state: State,
-    /// Counts what it has waited for.
+    /// Numbers the waits, to detect stale timeouts.
     waits: u64,
-    /// Whether the last wait ended because of what it was for.
+    /// False if the last wait timed out.
     woken: bool,
-    /// Its own, so that nobody else's luck depends on what it asks for.
+    /// Per thread, so that its draws do not affect other threads.
     random: SmallRng,
-    /// What it runs on. Never freed: a killed one never gets it back.
-    lent: &'static Lent,
+    /// Never freed, because a killed thread never gets its stack back.
+    context: &'static Context,
 }
 
-/// All threads; the first is the story's.
+/// All threads. The first runs the scenario.
 #[derive(Default)]
 pub(super) struct Threads {
     all: Vec<Thread>,
     ready: Vec<usize>,
-    waiting: BTreeMap<Reason, Vec<usize>>,
+    waiting: BTreeMap<WaitReason, Vec<usize>>,
 }
 
 impl Threads {
@@ -71,7 +71,7 @@ impl Threads {
     }
 
     pub(super) fn has_ended(&self, thread: usize) -> bool {
-        matches!(self.all[thread].state, State::Gone)
+        matches!(self.all[thread].state, State::Exited)
     }
 
     /// The id of the next thread that is added.
@@ -79,22 +79,22 @@ impl Threads {
         self.all.len()
     }
 
-    /// One more thread. The first one runs already, all others wait for their turn.
+    /// Adds a thread. The first is already running; the others start in the ready queue.
     pub(super) fn add(&mut self, host: HostId, random: SmallRng) -> usize {
         let id = self.all.len();
         let state = if id == 0 { State::Running } else { State::Ready };
-        let lent = Box::leak(Box::default());
-        self.all.push(Thread { host, state, waits: 0, woken: false, random, lent });
+        let context = Box::leak(Box::default());
+        self.all.push(Thread { host, state, waits: 0, woken: false, random, context });
         if id != 0 {
             self.ready.push(id);
         }
         id
     }
 
-    /// Takes all threads of a host out of the world.
+    /// Removes all threads of a host from the scheduler.
     pub(super) fn kill(&mut self, host: HostId) {
         for thread in self.all.iter_mut().filter(|thread| thread.host == host) {
-            thread.state = State::Gone;
+            thread.state = State::Exited;
         }
         let all = &self.all;
         self.ready.retain(|thread| all[*thread].host != host);
@@ -105,18 +105,18 @@ impl Threads {
     }
 
     fn make_ready(&mut self, thread: usize, woken: bool) {
-        let known = &mut self.all[thread];
-        known.state = State::Ready;
-        known.woken = woken;
+        let entry = &mut self.all[thread];
+        entry.state = State::Ready;
+        entry.woken = woken;
         self.ready.push(thread);
     }
 }
 
 impl Machine {
-    /// Wakes so many of those who wait for that, the longest waiting first. How many there were.
-    pub(super) fn wake(&mut self, reason: Reason, most: usize) -> usize {
+    /// Wakes up to `limit` waiters in FIFO order, and returns their number.
+    pub(super) fn wake(&mut self, reason: WaitReason, limit: usize) -> usize {
         let Some(waiting) = self.threads.waiting.get_mut(&reason) else { return 0 };
-        let woken: Vec<usize> = waiting.drain(..most.min(waiting.len())).collect();
+        let woken: Vec<usize> = waiting.drain(..limit.min(waiting.len())).collect();
         if waiting.is_empty() {
             self.threads.waiting.remove(&reason);
         }
@@ -126,11 +126,11 @@ impl Machine {
         woken.len()
     }
 
-    /// A thread has waited long enough.
-    pub(super) fn enough(&mut self, thread: usize, wait: u64) {
-        let known = &self.threads.all[thread];
-        let State::Waiting(reason) = known.state else { return };
-        if known.waits != wait {
+    /// Times out a wait, unless it has already ended.
+    pub(super) fn time_out(&mut self, thread: usize, wait: u64) {
+        let entry = &self.threads.all[thread];
+        let State::Waiting(reason) = entry.state else { return };
+        if entry.waits != wait {
             return;
         }
         if let Some(waiting) = self.threads.waiting.get_mut(&reason) {
@@ -142,78 +142,76 @@ impl Machine {
         self.threads.make_ready(thread, false);
     }
 
-    fn park(&mut self, thread: usize, reason: Reason, until: Option<Time>) {
-        let known = &mut self.threads.all[thread];
-        known.waits += 1;
-        known.state = State::Waiting(reason);
-        let wait = known.waits;
+    fn park(&mut self, thread: usize, reason: WaitReason, until: Option<Time>) {
+        let entry = &mut self.threads.all[thread];
+        entry.waits += 1;
+        entry.state = State::Waiting(reason);
+        let wait = entry.waits;
         self.threads.waiting.entry(reason).or_default().push(thread);
         if let Some(until) = until {
-            self.alarm(until.max(self.now), Alarm::Enough { thread, wait });
+            self.schedule(until.max(self.now), Timer::Timeout { thread, wait });
         }
     }
 
-    /// Whose turn it is. When nobody can do anything, time goes on until somebody can.
+    /// Picks the next thread to run. Advances time until one is runnable.
     fn next(&mut self) -> usize {
-        self.now += SWITCH;
-        assert!(self.now < LONGEST, "this story does not end");
+        self.now += SWITCH_COST;
+        assert!(self.now < TIME_LIMIT, "the scenario exceeded the simulated time limit");
         loop {
-            self.ring();
+            self.fire_due_timers();
             let hosts = &self.hosts;
             let all = &self.threads.all;
-            let awake = |thread: &usize| !hosts[all[*thread].host].paused;
-            let count = self.threads.ready.iter().filter(|thread| awake(thread)).count();
+            let runnable = |thread: &usize| !hosts[all[*thread].host].paused;
+            let count = self.threads.ready.iter().filter(|thread| runnable(thread)).count();
             if count > 0 {
                 let drawn = self.random.random_range(0..count);
                 let mut ready = self.threads.ready.iter().enumerate();
-                let place = ready.by_ref().filter(|(_, thread)| awake(thread)).nth(drawn);
-                let place = place.map_or(0, |(place, _)| place);
-                let next = self.threads.ready.remove(place);
+                let position = ready.by_ref().filter(|(_, thread)| runnable(thread)).nth(drawn);
+                let position = position.map_or(0, |(position, _)| position);
+                let next = self.threads.ready.remove(position);
                 self.threads.all[next].state = State::Running;
-                self.note(&[self.now, next as u64].map(u64::to_le_bytes).concat());
+                self.trace_event(&[self.now, next as u64].map(u64::to_le_bytes).concat());
                 return next;
             }
-            match self.alarms.first_key_value() {
+            match self.timers.first_key_value() {
                 Some(((at, _), _)) => self.now = self.now.max(*at),
-                None => panic!("everybody waits, and nothing will ever happen"),
+                None => panic!("deadlock: no thread is runnable and no timer is pending"),
             }
         }
     }
 }
 
-/// Waits for something, until that time at most; whether it has happened. Others run meanwhile.
-pub(super) fn wait(reason: Reason, until: Option<Time>) -> bool {
-    let me = me();
-    with(|machine| machine.park(me, reason, until));
-    pass_on(me);
-    with(|machine| machine.threads.all[me].woken)
+/// Blocks this thread and runs others. Returns false on timeout.
+pub(super) fn wait(reason: WaitReason, until: Option<Time>) -> bool {
+    let current = current_thread();
+    with(|machine| machine.park(current, reason, until));
+    reschedule(current);
+    with(|machine| machine.threads.all[current].woken)
 }
 
-/// Lets others run who can.
-pub(super) fn give_way() {
-    let me = me();
-    with(|machine| machine.threads.make_ready(me, true));
-    pass_on(me);
+pub(super) fn yield_now() {
+    let current = current_thread();
+    with(|machine| machine.threads.make_ready(current, true));
+    reschedule(current);
 }
 
-fn pass_on(me: usize) {
+fn reschedule(current: usize) {
     let next = with(|machine| machine.next());
-    if next != me {
-        lent(me).pass_on(lent(next));
+    if next != current {
+        context(current).switch_to(context(next));
     }
 }
 
-/// The end of a thread.
-pub(super) fn leave(me: usize) {
+/// Marks the current thread as exited and switches to the next.
+pub(super) fn exit(current: usize) {
     let next = with(|machine| {
-        machine.threads.all[me].state = State::Gone;
-        machine.wake(Reason::End(me), usize::MAX);
+        machine.threads.all[current].state = State::Exited;
+        machine.wake(WaitReason::Join(current), usize::MAX);
         machine.next()
     });
-    lent(me).give_back(lent(next));
+    context(current).switch_and_exit(context(next));
 }
 
-/// What a thread runs on.
-pub(super) fn lent(thread: usize) -> &'static Lent {
-    with(|machine| machine.threads.all[thread].lent)
+pub(super) fn context(thread: usize) -> &'static Context {
+    with(|machine| machine.threads.all[thread].context)
 }

@@ -15,10 +15,10 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use crate::clients::connect;
+use crate::clients::{connect, with_timeout};
 use crate::machine::{self, Faults};
-use crate::nodes::{PARTITIONS, Seat, address, partition};
-use crate::scenario::{RECOVERY, wait};
+use crate::nodes::{NodeSlot, PARTITIONS, address, key_in};
+use crate::scenario::{RECOVERY_TIMEOUT, wait, wait_healthy, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(10);
 /// The timeout of a probe, which is shorter than an election, and the pause between two.
@@ -27,9 +27,9 @@ const PROBE: Duration = Duration::from_millis(500);
 const FLAP: Duration = Duration::from_secs(3);
 
 struct Cluster {
-    seats: Vec<Seat>,
+    slots: Vec<NodeSlot>,
     client: Client,
-    /// The seats that the current fault affects.
+    /// The slots that the current fault affects.
     failed: Vec<usize>,
     /// Whether a hung disk gets more writes than its WAL queue holds. Until then a leader commits through its followers.
     heavy: bool,
@@ -50,40 +50,36 @@ pub fn check(seed: u64) -> Result<(), String> {
         [Cluster::hung_disk, Cluster::flapping, Cluster::zone_loss, Cluster::slow_disks];
     faults.shuffle(&mut random);
     for fault in faults {
-        wait(RECOVERY, || cluster.settled())?;
+        wait_healthy(&cluster.slots)?;
         // Long enough for groups to become quiescent in some runs.
         thread::sleep(random.random_range(PROBE..2 * FLAP));
-        let seat = random.random_range(0..zones.len());
-        cluster.failed = vec![seat];
-        fault(&mut cluster, seat)
-            .map_err(|why| format!("zones {zones:?}, host {}: {why}", seat + 1))?;
+        let slot = random.random_range(0..zones.len());
+        cluster.failed = vec![slot];
+        fault(&mut cluster, slot)
+            .map_err(|reason| format!("zones {zones:?}, host {}: {reason}", slot + 1))?;
     }
     cluster.interrupt_joint_consensus()?;
     cluster.advance_wall_clocks()?;
     cluster.retry_across_split()?;
-    crate::wrong_clocks::check(seed, &cluster.seats)?;
+    crate::wrong_clocks::check(seed, &cluster.slots)?;
     cluster.client.close();
-    cluster.seats.iter_mut().for_each(Seat::wipe);
+    cluster.slots.iter_mut().for_each(NodeSlot::wipe);
     Ok(())
-}
-
-fn key_in(wanted: usize, name: &str) -> Bytes {
-    (0..).map(|n| Bytes::from(format!("{name} {n}"))).find(|key| partition(key) == wanted).unwrap()
 }
 
 impl Cluster {
     fn start(zones: &[u8]) -> Result<Cluster, String> {
-        let mut seats = Vec::new();
+        let mut slots = Vec::new();
         for (host, zone) in (1..).zip(zones) {
-            let mut seat = Seat::new(host, None);
-            seat.zone = Some(zone.to_string());
-            seat.start(&[1]);
-            wait(RECOVERY, || seat.node().map(drop).ok_or("a node does not start".into()))?;
-            seats.push(seat);
+            let mut slot = NodeSlot::new(host, None);
+            slot.zone = Some(zone.to_string());
+            slot.start(&[1]);
+            wait_until(RECOVERY_TIMEOUT, "a node does not start", || slot.node().is_some())?;
+            slots.push(slot);
         }
-        let endpoints: Vec<_> = seats.iter().map(|seat| address(seat.host())).collect();
+        let endpoints: Vec<_> = slots.iter().map(|slot| address(slot.host())).collect();
         Ok(Cluster {
-            seats,
+            slots,
             client: connect(&endpoints.join(",")),
             failed: Vec::new(),
             heavy: false,
@@ -91,69 +87,64 @@ impl Cluster {
         })
     }
 
-    fn settled(&self) -> Result<(), String> {
-        self.seats.iter().try_for_each(crate::scenario::at_rest)
-    }
-
-    fn hung_disk(&mut self, seat: usize) -> Result<(), String> {
-        let host = self.seats[seat].host();
-        let node = self.seats[seat].node().ok_or("the node is down")?.id().to_string();
+    fn hung_disk(&mut self, slot: usize) -> Result<(), String> {
+        let host = self.slots[slot].host();
+        let node = self.slots[slot].node().ok_or("the node is down")?.id().to_string();
         let status = self
             .client
             .scaling(CallOptions::default())
             .wait()
             .map_err(|error| error.to_string())?;
         let held = status.partitions.iter().find(|it| self.heavy && it.nodes.contains(&node));
-        let begun = machine::elapsed();
+        let fault_start = machine::elapsed();
         machine::set_faults(host, Faults { hung: true, ..Faults::default() });
         if let Some(held) = held {
             let (key, value) =
                 (key_in(held.partition.into(), "large"), Bytes::from(vec![1; 1 << 20]));
-            for _ in (0..70).take_while(|_| machine::elapsed() < begun + LIMIT / 2) {
-                let options = CallOptions { timeout: Some(PROBE), ..CallOptions::default() };
-                drop(self.client.put(key.clone(), value.clone(), options).wait());
+            for _ in (0..70).take_while(|_| machine::elapsed() < fault_start + LIMIT / 2) {
+                drop(self.client.put(key.clone(), value.clone(), with_timeout(PROBE)).wait());
             }
         }
-        self.probe_for(LIMIT + FLAP, begun, "a disk hung")?;
+        self.probe_for(LIMIT + FLAP, fault_start, "a disk hung")?;
         machine::heal_disk(host);
         Ok(())
     }
 
-    fn flapping(&mut self, seat: usize) -> Result<(), String> {
-        let begun = machine::elapsed();
+    fn flapping(&mut self, slot: usize) -> Result<(), String> {
+        let fault_start = machine::elapsed();
         for _ in 0..3 {
-            self.seats[seat].kill();
-            self.probe_for(FLAP, begun, "a node began to flap")?;
-            self.seats[seat].start(&[]);
-            self.probe_for(FLAP, begun, "a node began to flap")?;
+            self.slots[slot].kill();
+            self.probe_for(FLAP, fault_start, "a node began to flap")?;
+            self.slots[slot].start(&[]);
+            self.probe_for(FLAP, fault_start, "a node began to flap")?;
         }
         Ok(())
     }
 
-    fn zone_loss(&mut self, seat: usize) -> Result<(), String> {
-        // Probation delays the spread over zones after nodes have joined, and `health` warns until then.
-        wait(RECOVERY, || {
+    fn zone_loss(&mut self, slot: usize) -> Result<(), String> {
+        // New nodes stay a minority of each group at first. That delays the spread over zones, and `health` warns.
+        wait(RECOVERY_TIMEOUT, || {
             let report = self.client.health_report(CallOptions::default()).wait();
             let warnings = report.map_err(|error| error.to_string())?.warnings;
             warnings.into_iter().find(|it| it.starts_with("the loss of zone")).map_or(Ok(()), Err)
         })?;
-        let same = |other: &usize| self.seats[*other].zone == self.seats[seat].zone;
-        self.failed = (0..self.seats.len()).filter(same).collect();
-        self.failed.iter().for_each(|seat| self.seats[*seat].cut_power(true));
+        let same = |other: &usize| self.slots[*other].zone == self.slots[slot].zone;
+        self.failed = (0..self.slots.len()).filter(same).collect();
+        self.failed.iter().for_each(|slot| self.slots[*slot].cut_power(true));
         self.probe_for(LIMIT + FLAP, machine::elapsed(), "a zone was lost")?;
-        self.failed.iter().for_each(|seat| self.seats[*seat].start(&[]));
+        self.failed.iter().for_each(|slot| self.slots[*slot].start(&[]));
         Ok(())
     }
 
     /// Probes for `span`. A probe may fail only if the next one can still end within the limit.
-    fn probe_for(&self, span: Duration, begun: Duration, fault: &str) -> Result<(), String> {
+    fn probe_for(&self, span: Duration, fault_start: Duration, fault: &str) -> Result<(), String> {
         let end = machine::elapsed() + span;
         while machine::elapsed() < end {
             let started = machine::elapsed();
-            if let Err(why) = self.probe()
-                && started + 2 * PROBE > begun + LIMIT
+            if let Err(reason) = self.probe()
+                && started + 2 * PROBE > fault_start + LIMIT
             {
-                return Err(format!("{:.1?} after {fault}: {why}", started - begun));
+                return Err(format!("{:.1?} after {fault}: {reason}", started - fault_start));
             }
             thread::sleep((started + PROBE).saturating_sub(machine::elapsed()));
         }
@@ -162,19 +153,19 @@ impl Cluster {
 
     /// Writes to every partition through the thin client and each unaffected node, and changes the metadata.
     fn probe(&self) -> Result<(), String> {
-        let options = || CallOptions { timeout: Some(PROBE), ..CallOptions::default() };
-        let working = (0..self.seats.len()).filter(|seat| !self.failed.contains(seat));
+        let options = || with_timeout(PROBE);
+        let working = (0..self.slots.len()).filter(|slot| !self.failed.contains(slot));
         let clients: Option<Vec<_>> =
-            working.map(|seat| self.seats[seat].node()?.client().ok()).collect();
+            working.map(|slot| self.slots[slot].node()?.client().ok()).collect();
         let clients = clients.ok_or("another node has stopped")?;
         let mut unchanged = Rescale::default();
         unchanged.replication_factor = Some(3);
         let (change, mut writes) = (clients[0].rescale(unchanged, options()), Vec::new());
-        for wanted in 0..PARTITIONS.into() {
-            let key = key_in(wanted, "probe");
+        for target in 0..PARTITIONS.into() {
+            let key = key_in(target, "probe");
             for (nth, client) in [&self.client].into_iter().chain(&clients).enumerate() {
                 // A put would take its deadline from this host's clock, and not from the node's.
-                writes.push((wanted, nth, client.increment(key.clone(), 1, options())));
+                writes.push((target, nth, client.increment(key.clone(), 1, options())));
             }
         }
         for (partition, nth, write) in writes {

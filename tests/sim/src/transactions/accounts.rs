@@ -76,9 +76,9 @@ impl Workload for Accounts {
     fn check(&self, history: &[Record], last: &Values) -> Result<(), String> {
         let committed = || history.iter().filter(|record| record.committed());
         for record in committed().filter(|record| record.reads.len() == self.count()) {
-            self.check_total(&record.reads).map_err(|why| format!("{why} in {record:?}"))?;
+            self.check_total(&record.reads).map_err(|reason| format!("{reason} in {record:?}"))?;
         }
-        self.check_total(last).map_err(|why| format!("{why} at the end: {last:?}"))?;
+        self.check_total(last).map_err(|reason| format!("{reason} at the end: {last:?}"))?;
         let written = history.iter().flat_map(|record| record.writes.keys());
         let keys: BTreeSet<&Key> = written.chain(last.keys()).collect();
         keys.into_iter().try_for_each(|key| check_versions(history, last, key))

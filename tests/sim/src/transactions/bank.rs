@@ -41,7 +41,7 @@ impl Bank {
         let mut values: Values = keys.unwrap().into_iter().map(|key| (key, Value::new())).collect();
         let accounts = pairs.filter(|(key, _)| key.starts_with(prefix.as_bytes()));
         values.extend(accounts.map(|(key, value)| (text(key), decode(value))));
-        Accounts::Bank.check_total(&values).map_err(|why| format!("{why}: {values:?}"))?;
+        Accounts::Bank.check_total(&values).map_err(|reason| format!("{reason}: {values:?}"))?;
         Ok(values)
     }
 

@@ -16,6 +16,7 @@ use rand::seq::{IteratorRandom, SliceRandom};
 use super::Run;
 use super::history::{Key, Method, Outcome, Record, Value, Values};
 use super::workload::subset;
+use crate::clients::scan_all;
 use crate::machine;
 use crate::nodes::nearest_consistency;
 
@@ -103,7 +104,7 @@ impl Caller<'_> {
             }
             let next = if self.random.random_bool(0.05) {
                 let next = self.wait(transaction.abort(), CANCELLED);
-                // An abort that asks for no retry has validated the reads.
+                // An abort that requires no retry has validated the reads.
                 if matches!(next, Ok(None)) {
                     self.push(
                         Record { writes: Values::new(), ..record.clone() },
@@ -131,7 +132,7 @@ impl Caller<'_> {
         let keys = &selection.keys;
         let mut values = absent(keys);
         if let Some(prefix) = &selection.prefix {
-            let options = ScanOptions { reverse: self.random.random(), ..under(prefix) };
+            let options = ScanOptions { reverse: self.random.random(), ..prefix_scan(prefix) };
             let pairs = self.wait(transaction.scan(options), CANCELLED / 4.0)?;
             values.extend(pairs.iter().map(|(key, value)| (text(key), decode(value))));
             return Ok(values);
@@ -163,7 +164,7 @@ impl Caller<'_> {
         Ok(())
     }
 
-    /// Reads with plain calls, then commits an update if nothing changed.
+    /// Reads outside a transaction, then commits an update if nothing changed.
     fn commit(&mut self) -> Result<()> {
         let selection = self.select();
         let Found { values, revisions } = self.read(&selection)?;
@@ -182,9 +183,7 @@ impl Caller<'_> {
         let record = Record { reads: values, writes, ..begin(Method::Commit) };
         let commit =
             self.client.commit(checks, self.changes(&record.writes), CallOptions::default());
-        let result = self.wait(commit, CANCELLED);
-        self.finish(record, outcome(&result))?;
-        result.map(drop)
+        self.finish_write(record, commit)
     }
 
     /// A conditional put, or an unconditional delete in a workload that has no fixed keys.
@@ -196,9 +195,8 @@ impl Caller<'_> {
         let found = self.read(&selection)?;
         let Some(key) = self.run.workload.obsolete(&found.values) else { return Ok(()) };
         let record = Record { writes: absent([&key]), ..begin(Method::Write) };
-        let result = self.wait(self.client.delete(bytes(&key), CallOptions::default()), CANCELLED);
-        self.finish(record, outcome(&result))?;
-        result.map(drop)
+        let delete = self.client.delete(bytes(&key), CallOptions::default());
+        self.finish_write(record, delete)
     }
 
     fn put(&mut self, key: Key, id: u64) -> Result<()> {
@@ -208,7 +206,12 @@ impl Caller<'_> {
         let record = Record { reads: found.values, writes, ..begin(Method::Write) };
         let options = CallOptions { if_revision, ..CallOptions::default() };
         let put = self.client.put(bytes(&key), encode(&record.writes[&key]), options);
-        let result = self.wait(put, CANCELLED);
+        self.finish_write(record, put)
+    }
+
+    /// Waits for a write or cancels it, and records its outcome.
+    fn finish_write<T: Send + 'static>(&mut self, record: Record, call: Op<T>) -> Result<()> {
+        let result = self.wait(call, CANCELLED);
         self.finish(record, outcome(&result))?;
         result.map(drop)
     }
@@ -229,7 +232,7 @@ impl Caller<'_> {
         result.map(drop)
     }
 
-    /// Reads with plain calls at a random consistency level, with one record per key.
+    /// Reads outside a transaction at a random consistency level, with one record per key.
     fn read(&mut self, selection: &Selection) -> Result<Found> {
         let (consistency, prefer) = match self.random.random_range(0..10) {
             0..3 => (Consistency::Linearizable, Prefer::Leader),
@@ -246,11 +249,9 @@ impl Caller<'_> {
             found.revisions.insert(key, revision);
         };
         if let Some(prefix) = &selection.prefix {
-            let scan = self.client.scan(ScanOptions { consistency, prefer, ..under(prefix) })?;
-            while let pairs = scan.next().wait()?
-                && !pairs.is_empty()
-            {
-                pairs.iter().for_each(|pair| add(text(&pair.key), &pair.value, pair.revision));
+            let options = ScanOptions { consistency, prefer, ..prefix_scan(prefix) };
+            for pair in scan_all(self.client, options)? {
+                add(text(&pair.key), &pair.value, pair.revision);
             }
         } else {
             let entries = match &selection.keys[..] {
@@ -337,7 +338,7 @@ fn absent<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Values {
     keys.into_iter().map(|key| (key.clone(), Value::new())).collect()
 }
 
-pub fn under(prefix: &str) -> ScanOptions {
+pub fn prefix_scan(prefix: &str) -> ScanOptions {
     ScanOptions { prefix: Some(bytes(prefix)), ..ScanOptions::default() }
 }
 

@@ -1,6 +1,6 @@
 //! The increment workload: every addition applies exactly once.
 //!
-//! Each attempt adds a different power of 4, so one base-4 digit of a counter tells how often that attempt applied,
+//! Each attempt adds a different power of 4, so one base-4 digit of a counter shows how often that attempt applied,
 //! even if its outcome is unknown.
 
 use std::collections::BTreeMap;

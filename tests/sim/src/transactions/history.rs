@@ -92,5 +92,5 @@ pub fn values(pairs: &[(&str, &[i64])]) -> Values {
 #[cfg(test)]
 #[track_caller]
 pub fn assert_rejected(result: Result<(), String>, anomaly: &str) {
-    assert!(result.as_ref().is_err_and(|why| why.contains(anomaly)), "{result:?}");
+    assert!(result.as_ref().is_err_and(|reason| reason.contains(anomaly)), "{result:?}");
 }

@@ -6,23 +6,24 @@ use kvcore::api::{CallOptions, Client, Error, Kind};
 
 use super::caller::bytes;
 use super::history::Key;
+use crate::clients::with_timeout;
 use crate::machine;
-use crate::nodes::Seat;
+use crate::nodes::NodeSlot;
 use crate::scenario::wait;
 
 const GAUGE: &str = "distkv_transactions_prepared";
 
 /// Waits until no node has a prepared transaction.
-pub fn released(seats: &[Seat], deadline: Duration) -> Result<(), String> {
-    wait(deadline.saturating_sub(machine::elapsed()), || gauge_is_zero(seats, GAUGE))
+pub fn released(slots: &[NodeSlot], deadline: Duration) -> Result<(), String> {
+    wait(deadline.saturating_sub(machine::elapsed()), || gauge_is_zero(slots, GAUGE))
 }
 
 /// Checks that a gauge is 0 on every node that is up.
-pub fn gauge_is_zero(seats: &[Seat], gauge: &str) -> Result<(), String> {
-    for (host, node) in seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))) {
+pub fn gauge_is_zero(slots: &[NodeSlot], gauge: &str) -> Result<(), String> {
+    for (host, node) in slots.iter().filter_map(|slot| Some((slot.host(), slot.node()?))) {
         let metrics = node.metrics().wait().map_err(|error| error.to_string());
         let zero = metrics.and_then(|metrics| is_zero(&metrics, gauge));
-        zero.map_err(|why| format!("host {host}: {why}"))?;
+        zero.map_err(|reason| format!("host {host}: {reason}"))?;
     }
     Ok(())
 }
@@ -37,11 +38,8 @@ fn is_zero(metrics: &str, gauge: &str) -> Result<(), String> {
 
 /// Writes each key's current value again, or deletes it if it is absent.
 pub fn writable(client: &Client, mut keys: Vec<Key>, deadline: Duration) -> Result<(), String> {
-    let options = |if_revision| CallOptions {
-        timeout: Some(deadline.saturating_sub(machine::elapsed())),
-        if_revision,
-        ..CallOptions::default()
-    };
+    let remaining = || deadline.saturating_sub(machine::elapsed());
+    let options = |if_revision| CallOptions { if_revision, ..with_timeout(remaining()) };
     let failed =
         |key: &str, error: Error| format!("`{key}` is not writable after healing: {error}");
     while !keys.is_empty() {

@@ -24,14 +24,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use kvcore::api::{CallOptions, Client, Error};
+use kvcore::api::{Client, Error};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use self::accounts::Accounts;
 pub use self::bank::Bank;
 use self::caller::{Caller, begin, decode};
-pub use self::caller::{bytes, outcome, text, under};
+pub use self::caller::{bytes, outcome, prefix_scan, text};
 #[cfg(test)]
 pub use self::history::assert_rejected;
 pub use self::history::{Key, Outcome};
@@ -39,9 +39,9 @@ use self::history::{Method, Record, Values};
 pub use self::locks::gauge_is_zero;
 use self::workload::Workload;
 pub use self::workload::{key, subset};
-use crate::clients::{connect, rest};
+use crate::clients::{connect, sleep_if_idle, with_timeout};
 use crate::machine;
-use crate::nodes::Seat;
+use crate::nodes::NodeSlot;
 
 const CLIENTS: usize = 3;
 /// The time from one burst to the next.
@@ -85,8 +85,9 @@ impl Run {
     /// Reads all keys in one transaction, and adds that to the history.
     fn read_all(&self, client: &Client) -> Result<Values, String> {
         let mut record = begin(Method::Transaction);
-        let options = CallOptions { timeout: Some(LIMIT), ..CallOptions::default() };
-        let pairs = client.transact(|tx| tx.scan(under(self.workload.name())).wait(), options);
+        let options = with_timeout(LIMIT);
+        let pairs =
+            client.transact(|tx| tx.scan(prefix_scan(self.workload.name())).wait(), options);
         let pairs = pairs.map_err(|error: Error| format!("the final read failed: {error}"))?;
         let values: Values = pairs.iter().map(|(key, value)| (text(key), decode(value))).collect();
         record.reads.clone_from(&values);
@@ -136,7 +137,7 @@ impl Transactions {
             self.threads.push(thread::spawn(move || {
                 let client = connect(&endpoints);
                 loop {
-                    rest();
+                    sleep_if_idle();
                     thread::sleep(until_burst() + JITTER.mul_f64(random.random()));
                     if stopped.load(Ordering::Relaxed) {
                         return;
@@ -156,7 +157,7 @@ impl Transactions {
                 torn_read
                     .fetch_or(renames::commits_torn_read(&client, &mut random), Ordering::Relaxed);
                 thread::sleep(until_burst() + 4 * PERIOD);
-                rest();
+                sleep_if_idle();
             }
         }));
     }
@@ -165,7 +166,7 @@ impl Transactions {
         Bank(self.runs.clone())
     }
 
-    /// Tells the clients to stop after their current operation. Does not wait.
+    /// Signals the clients to stop after their current operation. Does not wait.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
@@ -184,12 +185,12 @@ impl Transactions {
         }
     }
 
-    /// Checks that no lock outlasts [`LIMIT`]. The clients must have been told to stop.
-    pub fn check_locks(&mut self, seats: &[Seat], client: &Client) -> Result<(), String> {
+    /// Checks that no lock outlasts [`LIMIT`]. Call `stop` first.
+    pub fn check_locks(&mut self, slots: &[NodeSlot], client: &Client) -> Result<(), String> {
         let deadline = machine::elapsed() + LIMIT;
         self.join();
         // First, because a write that meets a lock could be what releases it.
-        locks::released(seats, deadline)?;
+        locks::released(slots, deadline)?;
         let mut keys = BTreeSet::<Key>::new();
         for run in self.runs.iter() {
             for record in run.history().iter() {
@@ -205,7 +206,7 @@ impl Transactions {
             return Err("rename: a transaction found the value under neither key".into());
         }
         for run in self.runs.iter() {
-            let failed = |why| format!("{}: {why}", run.workload.name());
+            let failed = |reason| format!("{}: {reason}", run.workload.name());
             let last = run.read_all(client).map_err(failed)?;
             run.workload.check(&run.history(), &last).map_err(failed)?;
         }

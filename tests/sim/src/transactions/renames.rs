@@ -1,6 +1,6 @@
 //! The rename workload: one value moves between two keys, so no transaction may find both absent.
 //!
-//! Each round makes a read-only transaction do just that, and renames the key once more while it is being validated.
+//! Each round makes a read-only transaction miss both keys, and renames once more during its validation.
 
 use std::thread;
 

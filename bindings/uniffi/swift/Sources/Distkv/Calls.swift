@@ -7,7 +7,7 @@ extension Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
-    /// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+    /// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
     /// set only if the key has no expiry yet, so later increments do not extend it.
     ///
     /// `invalidArgument` if the value is not such an integer or the sum overflows; `unsupported` below feature
@@ -190,8 +190,8 @@ extension Client {
     }
 
     /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
-    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
-    /// when it is done.
+    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and
+    /// continues after it is done.
     ///
     /// `invalidArgument` for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
     @discardableResult
@@ -684,7 +684,7 @@ public struct Status: Sendable, Hashable {
     public let address: String
     /// The library's version.
     public let version: String
-    /// The epoch of the placement the node knows.
+    /// The placement epoch on this node.
     public let epoch: Int
     /// Partitions of the cluster. Splits add to them.
     public let partitions: Int
@@ -696,8 +696,7 @@ public struct Status: Sendable, Hashable {
     public let leaders: Int
     /// Partitions for which this node reaches no leader with a quorum.
     public let leaderless: Int
-    /// Replicas of this node that it has not received yet, that do not run, or that have not applied all that is
-    /// committed.
+    /// Replicas of this node that are missing, stopped or behind the commit index.
     public let lagging: Int
     /// Replica moves in progress in the cluster.
     public let moves: Int
@@ -711,7 +710,7 @@ public struct Status: Sendable, Hashable {
     public let full: Bool
     /// Whether the node is leaving the cluster.
     public let leaving: Bool
-    /// The node that leads the metadata group, as far as this one knows.
+    /// The last known leader of the metadata group.
     public let metadataLeader: String?
     /// Snapshot bytes received since the node started.
     public let snapshotBytesReceived: Int
@@ -749,7 +748,7 @@ public struct Status: Sendable, Hashable {
     }
 }
 
-/// One member of the cluster, as the answering node sees it.
+/// One member of the cluster, as the responding node sees it.
 public struct Member: Sendable, Hashable {
     /// The member's id.
     public let id: String
@@ -843,7 +842,7 @@ public struct Ring: Sendable, Hashable {
     public let partitions: Int
     /// Replicas of each partition, given enough nodes.
     public let replicationFactor: Int
-    /// The members, by their ids.
+    /// The members, ordered by id.
     public let nodes: [NodeLoad]
     /// The moves in progress, ordered by partition.
     public let moves: [Move]
@@ -881,7 +880,7 @@ public struct PlannedMove: Sendable, Hashable {
 
 /// A node's replica count before and after a plan.
 public struct PlannedLoad: Sendable, Hashable {
-    /// The node, `new-1` for the first newcomer.
+    /// The node, `new-1` for the first hypothetical node.
     public let id: String
     /// Current replicas, counting moves in progress as complete.
     public let now: Int
@@ -916,7 +915,7 @@ public struct Scaling: Sendable, Hashable {
 public struct PartitionStatus: Sendable, Hashable {
     /// Its number.
     public let partition: Int
-    /// The root partition that it is, or is a part of.
+    /// Its root partition, which may be itself.
     public let root: Int
     /// Its fraction of the token space.
     public let share: Double
@@ -928,7 +927,7 @@ public struct PartitionStatus: Sendable, Hashable {
     public let bytes: Int
     /// Operations per second at its leader, over about the last six seconds.
     public let requestsPerSecond: Int
-    /// Whether it gets at least 200 operations per second, and more than twice its share of all.
+    /// Whether it gets at least 200 operations per second, and more than twice its share of the total.
     public let hot: Bool
 
     init(_ record: DistkvFFI.PartitionStatus) {
@@ -943,15 +942,15 @@ public struct PartitionStatus: Sendable, Hashable {
     }
 }
 
-/// A split that is in progress or waits.
+/// A running or pending split.
 public struct SplitStatus: Sendable, Hashable {
     /// The partition.
     public let partition: Int
-    /// The two that replace it.
+    /// Its two children.
     public let into: [Int]
-    /// `waiting`, `copying`, or `finishing` once those two serve.
+    /// `waiting`, `copying`, or `finishing` once the children serve requests.
     public let stage: String
-    /// Why it has not begun; `nil` if it has, or is about to. After a cancellation that takes 30 s.
+    /// Why it has not started; `nil` if it has, or is about to. A cancelled split restarts after 30 s.
     public let waitingFor: String?
     /// Approximate stored bytes of the partition.
     public let bytes: Int
@@ -976,7 +975,7 @@ public struct ScalingStatus: Sendable, Hashable {
     public let settings: Scaling
     /// The partitions, in token order.
     public let partitions: [PartitionStatus]
-    /// The splits in progress, and then those that wait.
+    /// The splits in progress, followed by the pending ones.
     public let splits: [SplitStatus]
 
     init(_ record: DistkvFFI.ScalingStatus) {
@@ -991,7 +990,7 @@ public struct ScalingStatus: Sendable, Hashable {
 public struct PlannedSplit: Sendable, Hashable {
     /// The partition.
     public let partition: Int
-    /// The two that replace it.
+    /// Its two children.
     public let into: [Int]
     /// `requested`, `size`, or `nodes` for the number of nodes.
     public let reason: String
@@ -1021,9 +1020,9 @@ public struct ScalingPlan: Sendable, Hashable {
 
 /// The result of a health check.
 public struct HealthReport: Sendable, Hashable {
-    /// What is wrong, one sentence each. Empty if the cluster is healthy.
+    /// One sentence per problem. Empty if the cluster is healthy.
     public let problems: [String]
-    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
+    /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
     public let warnings: [String]
     /// The largest difference between the wall clocks of two reachable members; `nil` from an older node.
     public let clockSkewMs: Int?
@@ -1056,7 +1055,7 @@ public struct MemberLevel: Sendable, Hashable {
 
 /// The feature level of a cluster, and the levels that its members support.
 public struct UpgradeStatus: Sendable, Hashable {
-    /// The level in force.
+    /// The active level.
     public let level: Int
     /// Every member, without dead ones that hold no replica.
     public let members: [MemberLevel]
@@ -1169,7 +1168,7 @@ public struct DeadJob: Sendable, Hashable {
     /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
     /// consumer crashed.
     public let error: String
-    /// When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
+    /// When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record that.
     public let diedAtMs: Int
 
     init(_ record: DistkvFFI.DeadJobFields) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kvcore::api::{CallOptions, Client, HealthReport, Result};
 
-use crate::args::endpoints::{PERIOD, Target};
+use crate::args::endpoints::{POLL_INTERVAL, Target};
 use crate::args::node_name::NodeName;
 use crate::args::seconds::Seconds;
 use crate::output::{findings, report};
@@ -39,7 +39,7 @@ fn parse_wait(text: &str) -> std::result::Result<Seconds, String> {
 impl OkToStop {
     pub fn run(self) -> Result<ExitCode> {
         self.check.run("ok to stop", |client, options| {
-            client.ok_to_stop_report(self.node.of(client)?, options).wait()
+            client.ok_to_stop_report(self.node.resolve(client)?, options).wait()
         })
     }
 }
@@ -52,26 +52,27 @@ impl Check {
     fn run(
         &self,
         verdict: &str,
-        ask: impl Fn(&Client, CallOptions) -> Result<HealthReport>,
+        fetch: impl Fn(&Client, CallOptions) -> Result<HealthReport>,
     ) -> Result<ExitCode> {
         let deadline = Instant::now() + self.wait.map_or(Duration::ZERO, Duration::from);
         let (problems, health) = loop {
-            let answer = self.target.connect().and_then(|(client, options)| ask(&client, options));
-            let may_pass = answer.as_ref().map_or_else(
+            let result =
+                self.target.connect().and_then(|(client, options)| fetch(&client, options));
+            let should_retry = result.as_ref().map_or_else(
                 |error| error.kind().retryable(),
                 |report| !report.problems.is_empty(),
             );
-            if !may_pass || Instant::now() >= deadline {
-                match answer {
+            if !should_retry || Instant::now() >= deadline {
+                match result {
                     Err(error) if self.json && error.kind().retryable() => {
                         break (vec![error.to_string()], None);
                     }
-                    answer => {
-                        break answer.map(|report| (report.problems.clone(), Some(report)))?;
+                    result => {
+                        break result.map(|report| (report.problems.clone(), Some(report)))?;
                     }
                 }
             }
-            thread::sleep(PERIOD);
+            thread::sleep(POLL_INTERVAL);
         };
         let ok = problems.is_empty();
         let text = match (self.json, ok) {
@@ -88,18 +89,18 @@ impl Check {
             (false, false) => format!("not {verdict}\n  {}\n", problems.join("\n  ")),
         };
         report::print(text.as_bytes())?;
-        health.iter().filter(|_| !self.json).for_each(say_details);
+        health.iter().filter(|_| !self.json).for_each(print_details);
         Ok(if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
 
 /// On stderr, because scripts compare stdout with `healthy`.
-fn say_details(health: &HealthReport) {
+fn print_details(health: &HealthReport) {
     if let Some(skew) = health.clock_skew_ms.map(findings::duration) {
         let backup = health
             .backup_age_ms
             .map_or("none recorded".into(), |ms| findings::duration(ms) + " ago");
-        report::say(&format!("clock skew: {skew}; last backup: {backup}"));
+        report::eprint_line(&format!("clock skew: {skew}; last backup: {backup}"));
     }
-    health.warnings.iter().for_each(|warning| report::say(&format!("warning: {warning}")));
+    health.warnings.iter().for_each(|warning| report::warn(warning));
 }

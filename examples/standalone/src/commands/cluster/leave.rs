@@ -5,19 +5,19 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use kvcore::api::{Client, Error, Kind, NodeId, Result, RingStatus};
 use serde::Serialize;
 
 use crate::args::confirm::Confirm;
-use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::args::endpoints::{POLL_INTERVAL, RetryWindow, Target};
 use crate::args::node_name::{self, NodeName};
 use crate::args::seconds::Seconds;
-use crate::output::report;
+use crate::output::{progress_bar, report};
 
 #[derive(Args)]
 pub struct Leave {
-    /// The node, by its id or address [default: the one that answers, which may be any member]
+    /// The node, by its id or address [default: the responding node, which may be any member]
     node: Option<NodeName>,
     /// Return once the request is committed; follow progress with `status --watch`
     #[arg(long)]
@@ -37,28 +37,27 @@ pub struct Leave {
     target: Target,
 }
 
-/// How it came out.
 #[derive(Serialize)]
-struct Told {
+struct JsonOutput {
     node: String,
-    /// Not if it was not waited for.
+    /// False if the command did not wait.
     left: bool,
 }
 
 impl Leave {
-    /// Has the node leave, prints `left` once it has, or `leaving` if that is not waited for.
+    /// Decommissions the node. Prints `left` when done, or `leaving` with `--no-wait`.
     ///
     /// # Errors
     /// Those of [`Client::leave`]; `Timeout` if the node has not left in time.
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let node = match &self.node {
-            Some(name) => name.of(&client)?,
+            Some(name) => name.resolve(&client)?,
             None => client.status().wait()?.node.parse()?,
         };
         if !self.cancel {
             self.confirm.ask_or_warn(Some(&client), || {
-                let unnamed = ". No node was named, so it is the one that happened to answer";
+                let unnamed = ". No node was named, so this is the responding node";
                 let note = if self.node.is_none() { unnamed } else { "" };
                 let node = node_name::describe(node, &client);
                 Ok(format!("removes {node} permanently, after moving its replicas{note}"))
@@ -70,27 +69,26 @@ impl Leave {
         if waits {
             wait(&client, node, self.wait.map(Duration::from))?;
         }
-        let told = Told { node: node.to_string(), left: waits };
-        let text = match (self.json, told.left) {
-            (true, _) => report::json(&told)?,
+        let output = JsonOutput { node: node.to_string(), left: waits };
+        let text = match (self.json, output.left) {
+            (true, _) => report::json(&output)?,
             (_, true) => "left\n".into(),
             _ if self.cancel => "staying\n".into(),
             _ => "leaving\n".into(),
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 
-fn wait(client: &Client, node: NodeId, patience: Option<Duration>) -> Result<()> {
-    let begun = Instant::now();
-    let mut display = Display::new(node)?;
-    let mut hearing = Hearing::begin();
-    let mut leaving = Leaving::default();
+fn wait(client: &Client, node: NodeId, timeout: Option<Duration>) -> Result<()> {
+    let started = Instant::now();
+    let mut display = ProgressDisplay::new(node)?;
+    let mut retries = RetryWindow::start();
+    let mut tracker = LeaveTracker::default();
     loop {
-        if let Some(ring) = hearing.of(client.ring().wait())? {
-            display.miss(away(node, &ring));
-            match leaving.see(node, &ring) {
+        if let Some(ring) = retries.check(client.ring().wait())? {
+            display.show_unreachable(unreachable_peers(node, &ring));
+            match tracker.observe(node, &ring) {
                 Step::Left => {
                     display.end();
                     return Ok(());
@@ -101,103 +99,104 @@ fn wait(client: &Client, node: NodeId, patience: Option<Duration>) -> Result<()>
                         Error::new(Kind::Cancelled, "the leave was cancelled").with("node", node)
                     );
                 }
-                Step::Holds { replicas, most } => display.show(replicas, most),
+                Step::Draining { replicas, peak } => display.show(replicas, peak),
             }
         }
-        if patience.is_some_and(|patience| begun.elapsed() >= patience) {
+        if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             let error = Error::new(Kind::Timeout, "timed out waiting; the node is still leaving");
-            return Err(error.with("node", node).with("seconds", begun.elapsed().as_secs()));
+            return Err(error.with("node", node).with("seconds", started.elapsed().as_secs()));
         }
-        thread::sleep(PERIOD);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// The others that are out of reach: who leaves may have to wait for them, or until they are removed.
-fn away(node: NodeId, ring: &RingStatus) -> Vec<String> {
+/// The other nodes that are unreachable. The leave may stall until they return or are removed.
+fn unreachable_peers(node: NodeId, ring: &RingStatus) -> Vec<String> {
     let others = ring.nodes.iter().filter(|load| load.id != node.to_string());
-    let away =
+    let unreachable =
         others.filter(|load| load.state == "down" || (load.state == "dead" && load.replicas > 0));
-    away.map(|load| load.id.clone()).collect()
+    unreachable.map(|load| load.id.clone()).collect()
 }
 
-/// What is known of a node on its way out.
+/// Tracks the progress of a leaving node.
 #[derive(Default)]
-struct Leaving {
+struct LeaveTracker {
     /// The newest epoch in which it was a member.
     epoch: u64,
-    /// The most replicas it was seen to hold.
-    most: usize,
+    /// The highest replica count observed.
+    peak: usize,
     /// Whether it was seen leaving.
-    begun: bool,
+    started: bool,
 }
 
 #[derive(Debug, PartialEq)]
 enum Step {
     Left,
     Cancelled,
-    /// What it still holds, and the most it held.
-    Holds {
+    /// The current and the highest replica count.
+    Draining {
         replicas: usize,
-        most: usize,
+        peak: usize,
     },
 }
 
-impl Leaving {
-    fn see(&mut self, node: NodeId, ring: &RingStatus) -> Step {
+impl LeaveTracker {
+    fn observe(&mut self, node: NodeId, ring: &RingStatus) -> Step {
         let id = node.to_string();
         match ring.nodes.iter().find(|load| load.id == id) {
-            Some(load) if self.begun && load.state == "up" && ring.epoch > self.epoch => {
+            Some(load) if self.started && load.state == "up" && ring.epoch > self.epoch => {
                 Step::Cancelled
             }
             Some(load) => {
-                self.begun |= load.state == "leaving";
+                self.started |= load.state == "leaving";
                 self.epoch = self.epoch.max(ring.epoch);
-                self.most = self.most.max(load.replicas);
-                Step::Holds { replicas: load.replicas, most: self.most }
+                self.peak = self.peak.max(load.replicas);
+                Step::Draining { replicas: load.replicas, peak: self.peak }
             }
-            // Each answer may come from another node: one that is behind may know of neither.
-            None if ring.epoch < self.epoch => Step::Holds { replicas: self.most, most: self.most },
+            // The response may come from a node with stale metadata.
+            None if ring.epoch < self.epoch => {
+                Step::Draining { replicas: self.peak, peak: self.peak }
+            }
             None => Step::Left,
         }
     }
 }
 
-/// How far it is, on stderr: a bar if that is a terminal, else a line for each change.
-struct Display {
+/// Shows progress on stderr: a bar on a terminal, otherwise a line per change.
+struct ProgressDisplay {
     bar: ProgressBar,
     node: NodeId,
-    said: Option<usize>,
-    missed: Vec<String>,
+    last_count: Option<usize>,
+    unreachable: Vec<String>,
 }
 
-impl Display {
-    fn new(node: NodeId) -> Result<Display> {
-        let unable = |error| Error::internal("cannot draw the progress bar").because(error);
+impl ProgressDisplay {
+    fn new(node: NodeId) -> Result<ProgressDisplay> {
         let template = "leaving {wide_bar} {pos} of {len} replicas moved in {elapsed}";
-        let style = ProgressStyle::with_template(template).map_err(unable)?;
-        // Hidden where stderr is no terminal.
-        let bar = ProgressBar::new(0).with_style(style.progress_chars("█▉▊▋▌▍▎▏░"));
-        Ok(Display { bar, node, said: None, missed: Vec::new() })
+        // Hidden unless stderr is a terminal.
+        let bar = ProgressBar::new(0).with_style(progress_bar::style(template)?);
+        Ok(ProgressDisplay { bar, node, last_count: None, unreachable: Vec::new() })
     }
 
-    fn show(&mut self, replicas: usize, most: usize) {
-        self.bar.set_length(most as u64);
-        self.bar.set_position(most.saturating_sub(replicas) as u64);
-        if self.bar.is_hidden() && self.said != Some(replicas) {
-            report::say(&format!("{} still holds {replicas} replicas", self.node));
+    fn show(&mut self, replicas: usize, peak: usize) {
+        self.bar.set_length(peak as u64);
+        self.bar.set_position(peak.saturating_sub(replicas) as u64);
+        if self.bar.is_hidden() && self.last_count != Some(replicas) {
+            report::eprint_line(&format!("{} still holds {replicas} replicas", self.node));
         }
-        self.said = Some(replicas);
+        self.last_count = Some(replicas);
     }
 
-    /// Says who is out of reach, when that changes.
-    fn miss(&mut self, away: Vec<String>) {
-        if !away.is_empty() && self.missed != away {
-            let away = away.join(", ");
-            let line =
-                format!("unreachable: {away}; leaving may stall until they return or are removed");
-            self.bar.suspend(|| report::say(&line));
+    /// Prints the unreachable nodes when they change.
+    fn show_unreachable(&mut self, unreachable: Vec<String>) {
+        if !unreachable.is_empty() && self.unreachable != unreachable {
+            let unreachable = unreachable.join(", ");
+            let line = format!(
+                "unreachable: {unreachable}; leaving may stall until they return or are removed"
+            );
+            self.bar.suspend(|| report::eprint_line(&line));
         }
-        self.missed = away;
+        self.unreachable = unreachable;
     }
 
     fn end(&self) {
@@ -207,20 +206,10 @@ impl Display {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use kvcore::api::NodeLoad;
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        leave: Leave,
-    }
-
-    fn leave(line: &[&str]) -> Result<Leave, clap::Error> {
-        Line::try_parse_from([&["leave"], line].concat()).map(|line| line.leave)
-    }
+    use crate::args::parse_flags;
 
     fn ring(epoch: u64, held: &[(u64, usize)]) -> RingStatus {
         let load = |&(id, replicas): &(u64, usize)| NodeLoad {
@@ -232,45 +221,48 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_left_when_it_is_no_member_any_more() {
-        let (mut leaving, node) = (Leaving::default(), NodeId(7));
-        let holds = |replicas, most| Step::Holds { replicas, most };
-        assert_eq!(leaving.see(node, &ring(3, &[(7, 10), (8, 10)])), holds(10, 10));
-        // A move that was under way to it ended.
-        assert_eq!(leaving.see(node, &ring(4, &[(7, 11), (8, 10)])), holds(11, 11));
-        assert_eq!(leaving.see(node, &ring(9, &[(7, 0), (8, 20)])), holds(0, 11));
-        assert_eq!(leaving.see(node, &ring(10, &[(8, 20)])), Step::Left);
+    fn a_node_has_left_when_it_is_no_longer_a_member() {
+        let (mut tracker, node) = (LeaveTracker::default(), NodeId(7));
+        let draining = |replicas, peak| Step::Draining { replicas, peak };
+        assert_eq!(tracker.observe(node, &ring(3, &[(7, 10), (8, 10)])), draining(10, 10));
+        // An in-flight move to the node has completed.
+        assert_eq!(tracker.observe(node, &ring(4, &[(7, 11), (8, 10)])), draining(11, 11));
+        assert_eq!(tracker.observe(node, &ring(9, &[(7, 0), (8, 20)])), draining(0, 11));
+        assert_eq!(tracker.observe(node, &ring(10, &[(8, 20)])), Step::Left);
     }
 
     #[test]
-    fn who_is_behind_has_no_say() {
-        let (mut leaving, node) = (Leaving::default(), NodeId(7));
-        leaving.see(node, &ring(5, &[(7, 10)]));
-        assert_eq!(leaving.see(node, &ring(4, &[])), Step::Holds { replicas: 10, most: 10 });
-        assert_eq!(leaving.see(node, &ring(6, &[])), Step::Left);
+    fn a_stale_epoch_is_ignored() {
+        let (mut tracker, node) = (LeaveTracker::default(), NodeId(7));
+        tracker.observe(node, &ring(5, &[(7, 10)]));
+        assert_eq!(tracker.observe(node, &ring(4, &[])), Step::Draining { replicas: 10, peak: 10 });
+        assert_eq!(tracker.observe(node, &ring(6, &[])), Step::Left);
     }
 
     #[test]
-    fn who_is_out_of_reach_is_told() {
+    fn unreachable_peers_are_listed() {
         let mut ring = ring(3, &[(7, 10), (8, 10), (9, 10), (10, 10)]);
         let states = ["down", "up", "down", "dead"];
         ring.nodes.iter_mut().zip(states).for_each(|(load, state)| load.state = state.into());
-        assert_eq!(away(NodeId(7), &ring), [NodeId(9).to_string(), NodeId(10).to_string()]);
+        assert_eq!(
+            unreachable_peers(NodeId(7), &ring),
+            [NodeId(9).to_string(), NodeId(10).to_string()]
+        );
     }
 
     #[test]
-    fn the_node_may_be_left_out_and_waiting_has_a_bound_of_its_own() {
-        let said = leave(&[]).unwrap();
-        assert!(said.node.is_none() && !said.no_wait && said.wait.is_none());
-        let said = leave(&["h:1", "--wait=90", "--timeout=2"]).unwrap();
-        assert_eq!(said.node, Some(NodeName::Address("h:1".into())));
-        assert_eq!(said.wait.map(Duration::from), Some(Duration::from_secs(90)));
-        assert!(leave(&["h:1", "--no-wait", "--wait=90"]).is_err());
-        assert!(leave(&["h"]).is_err());
+    fn the_node_is_optional_and_wait_is_separate_from_timeout() {
+        let args = parse_flags::<Leave>(&[]).unwrap();
+        assert!(args.node.is_none() && !args.no_wait && args.wait.is_none());
+        let args = parse_flags::<Leave>(&["h:1", "--wait=90", "--timeout=2"]).unwrap();
+        assert_eq!(args.node, Some(NodeName::Address("h:1".into())));
+        assert_eq!(args.wait.map(Duration::from), Some(Duration::from_secs(90)));
+        assert!(parse_flags::<Leave>(&["h:1", "--no-wait", "--wait=90"]).is_err());
+        assert!(parse_flags::<Leave>(&["h"]).is_err());
     }
 
     #[test]
     fn the_bar_can_be_drawn() {
-        assert!(Display::new(NodeId(7)).is_ok());
+        assert!(ProgressDisplay::new(NodeId(7)).is_ok());
     }
 }

@@ -23,7 +23,7 @@ pub struct Plan {
         require_equals = true,
         default_missing_value = "1"
     )]
-    with_node: Vec<With>,
+    with_node: Vec<AddedNode>,
     /// Simulate removing a node, by its id or address; may be repeated
     #[arg(long, value_name = "NODE")]
     without_node: Vec<NodeName>,
@@ -40,26 +40,22 @@ impl Plan {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let with = self.with_node.into_iter().map(|with| with.0).collect();
-        let without = self.without_node.iter().map(|node| node.of(&client));
+        let without = self.without_node.iter().map(|node| node.resolve(&client));
         let without = without.collect::<Result<_>>()?;
         let plan = client.plan_scaling(with, without, self.rescale.change(), options).wait()?;
-        let text = match self.json {
-            true => report::json(&plan)?,
-            false => scaling::planned(&plan.splits) + &draw(&plan.plan, table::columns()),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let text = scaling::planned(&plan.splits) + &render(&plan.plan, table::columns());
+        report::print_json_or(self.json, &plan, &text)
     }
 }
 
-/// A node that is not there yet, as the command line has it.
+/// The value of `--with-node`.
 #[derive(Clone, Debug, PartialEq)]
-struct With(Newcomer);
+struct AddedNode(Newcomer);
 
-impl FromStr for With {
+impl FromStr for AddedNode {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<With, String> {
+    fn from_str(text: &str) -> Result<AddedNode, String> {
         let (weight, zone) = match text.split_once(':') {
             Some((weight, zone)) => (weight, Some(zone.to_owned())),
             None => (text, None),
@@ -68,17 +64,16 @@ impl FromStr for With {
             return Err("no zone after the colon; expected WEIGHT[:ZONE]".into());
         }
         let weight = weight.parse().map_err(|_| format!("`{weight}` is not a weight"))?;
-        Ok(With(Newcomer { weight, zone }))
+        Ok(AddedNode(Newcomer { weight, zone }))
     }
 }
 
-/// The moves, and what each node holds before and after them: a bar of what it would hold, on which `│`
-/// marks what it holds now.
-fn draw(plan: &api::Plan, columns: usize) -> String {
+/// Renders the moves, and a bar of each node's planned replica count on which `│` marks the current count.
+fn render(plan: &api::Plan, columns: usize) -> String {
     let mut text = match plan.moves.len() {
         0 => format!("epoch {}, nothing to move\n", plan.epoch),
         count => format!(
-            "epoch {}, {count} {} to come, {} to send, about {}\n",
+            "epoch {}, {count} {} planned, {} to send, about {}\n",
             plan.epoch,
             if count == 1 { "move" } else { "moves" },
             table::bytes(plan.bytes),
@@ -87,9 +82,9 @@ fn draw(plan: &api::Plan, columns: usize) -> String {
     };
     if !plan.moves.is_empty() {
         let end = |end: &Option<String>| end.clone().unwrap_or_else(|| "-".into());
-        let moves = plan.moves.iter().map(|one| {
-            let partition = one.partition.to_string();
-            [partition, end(&one.from), end(&one.to), table::bytes(one.bytes)]
+        let moves = plan.moves.iter().map(|planned| {
+            let partition = planned.partition.to_string();
+            [partition, end(&planned.from), end(&planned.to), table::bytes(planned.bytes)]
         });
         text.push('\n');
         text.push_str(&table::table(["PARTITION", "FROM", "TO", "BYTES"], moves));
@@ -101,8 +96,8 @@ fn draw(plan: &api::Plan, columns: usize) -> String {
 
 fn nodes(nodes: &[api::PlannedLoad], columns: usize) -> String {
     let scale = nodes.iter().map(|node| node.now.max(node.then)).max().unwrap_or_default() as u64;
-    // The other columns: an id, three numbers under their headings, and what lies between.
-    let room = table::room(columns, 16 + 3 + 4 + 6 + 4 * 2);
+    // The width of the other columns: an id, three numbers and the gaps.
+    let bar_width = table::bar_width(columns, 16 + 3 + 4 + 6 + 4 * 2);
     let rows = nodes.iter().map(|node| {
         let (now, then) = (node.now as u64, node.then as u64);
         [
@@ -113,58 +108,49 @@ fn nodes(nodes: &[api::PlannedLoad], columns: usize) -> String {
                 Some(0) | None => "-".into(),
                 Some(change) => format!("{change:+}"),
             },
-            table::bar(then, Some(now), scale, room),
+            table::bar(then, Some(now), scale, bar_width),
         ]
     });
     table::table(["NODE", "NOW", "THEN", "CHANGE", ""], rows)
 }
 
-/// An estimate, as a span of time; the longest there is for one beyond all reason.
+/// Converts an estimate in seconds, saturating on overflow.
 fn duration(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use kvcore::api::{PlannedLoad, PlannedMove};
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        plan: Plan,
-    }
-
-    fn plan(line: &[&str]) -> Result<Plan, clap::Error> {
-        Line::try_parse_from([&["plan"], line].concat()).map(|line| line.plan)
-    }
+    use crate::args::parse_flags;
 
     #[test]
-    fn newcomers_have_a_weight_and_a_zone_if_they_are_given() {
+    fn with_node_takes_an_optional_weight_and_zone() {
         let line = ["--with-node", "--with-node=2", "--with-node=0.5:rack:1", "--json"];
-        let asked = plan(&line).unwrap();
-        let newcomer =
-            |weight, zone: Option<&str>| With(Newcomer { weight, zone: zone.map(String::from) });
-        let wanted = [newcomer(1.0, None), newcomer(2.0, None), newcomer(0.5, Some("rack:1"))];
-        assert_eq!(asked.with_node, wanted);
-        assert!(asked.json && asked.without_node.is_empty());
+        let args = parse_flags::<Plan>(&line).unwrap();
+        let added = |weight, zone: Option<&str>| {
+            AddedNode(Newcomer { weight, zone: zone.map(String::from) })
+        };
+        let expected = [added(1.0, None), added(2.0, None), added(0.5, Some("rack:1"))];
+        assert_eq!(args.with_node, expected);
+        assert!(args.json && args.without_node.is_empty());
         for bad in ["--with-node=", "--with-node=heavy", "--with-node=1:", "--with-node=:rack"] {
-            assert!(plan(&[bad]).is_err(), "{bad}");
+            assert!(parse_flags::<Plan>(&[bad]).is_err(), "{bad}");
         }
-        assert!(plan(&["--with-node", "2"]).is_err(), "a weight needs its `=`");
+        assert!(parse_flags::<Plan>(&["--with-node", "2"]).is_err(), "a weight needs its `=`");
     }
 
     #[test]
-    fn who_would_leave_is_named_by_id_or_address() {
-        let asked = plan(&["--without-node", "00ab", "--without-node=h:1"]).unwrap();
-        let named: Vec<_> = asked.without_node.iter().map(NodeName::to_string).collect();
+    fn without_node_takes_an_id_or_address() {
+        let args = parse_flags::<Plan>(&["--without-node", "00ab", "--without-node=h:1"]).unwrap();
+        let named: Vec<_> = args.without_node.iter().map(NodeName::to_string).collect();
         assert_eq!(named, ["00000000000000ab", "h:1"]);
     }
 
     #[test]
-    fn a_plan_is_its_moves_its_cost_and_what_each_node_gets() {
+    fn renders_moves_cost_and_replica_counts() {
         let moved = |partition, from: Option<&str>| PlannedMove {
             partition,
             from: from.map(String::from),
@@ -180,9 +166,9 @@ mod tests {
             nodes: vec![load("00abcdef01234567", 64, 48), load("new-1", 0, 48)],
         };
         assert_eq!(
-            draw(&planned, 60),
+            render(&planned, 60),
             "\
-epoch 9, 2 moves to come, 6.0 MiB to send, about 2 minutes
+epoch 9, 2 moves planned, 6.0 MiB to send, about 2 minutes
 
 PARTITION  FROM              TO     BYTES
 0          00abcdef01234567  new-1  3.0 MiB
@@ -196,11 +182,11 @@ new-1             0    48    +48     │█████████████�
     }
 
     #[test]
-    fn nothing_to_move_is_said() {
+    fn renders_an_empty_plan() {
         let load = PlannedLoad { id: "00abcdef01234567".into(), now: 8, then: 8 };
         let planned = api::Plan { epoch: 3, nodes: vec![load], ..api::Plan::default() };
         assert_eq!(
-            draw(&planned, 45),
+            render(&planned, 45),
             "epoch 3, nothing to move\n\n\
              NODE              NOW  THEN  CHANGE\n\
              00abcdef01234567  8    8     -       ███████│\n"
@@ -208,13 +194,13 @@ new-1             0    48    +48     │█████████████�
     }
 
     #[test]
-    fn no_estimate_is_too_long_to_show() {
+    fn extreme_estimates_saturate() {
         assert_eq!(duration(1.5), Duration::from_millis(1500));
         assert_eq!(duration(-1.0), Duration::ZERO);
         assert_eq!(duration(f64::INFINITY), Duration::MAX);
         assert_eq!(duration(f64::NAN), Duration::ZERO);
         let moves = vec![PlannedMove::default()];
         let endless = api::Plan { moves, seconds: f64::INFINITY, ..api::Plan::default() };
-        assert!(draw(&endless, 80).contains(" years\n"));
+        assert!(render(&endless, 80).contains(" years\n"));
     }
 }

@@ -28,7 +28,7 @@ pub struct Remove {
 }
 
 #[derive(Serialize)]
-struct Told {
+struct JsonOutput {
     node: String,
     removed: bool,
 }
@@ -36,7 +36,7 @@ struct Told {
 impl Remove {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
-        let node = self.node.of(&client)?;
+        let node = self.node.resolve(&client)?;
         self.confirm.ask_or_warn(Some(&client), || {
             let forced =
                 ". With --force, all keys of a partition that has no quorum without it are lost";
@@ -45,11 +45,7 @@ impl Remove {
             Ok(format!("removes {node} permanently, without moving its replicas first{note}"))
         })?;
         client.remove(node, self.force, options).wait()?;
-        let text = match self.json {
-            true => report::json(&Told { node: node.to_string(), removed: true })?,
-            false => "removed\n".into(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let output = JsonOutput { node: node.to_string(), removed: true };
+        report::print_json_or(self.json, &output, "removed\n")
     }
 }

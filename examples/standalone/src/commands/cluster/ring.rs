@@ -10,8 +10,8 @@ use serde::Serialize;
 use crate::args::endpoints::Target;
 use crate::output::{moves, report, scaling, table};
 
-/// With fewer columns than that beside a node's row, its bar gets a line of its own.
-const BESIDE: usize = 12;
+/// If fewer columns remain beside a node's row, its bar gets a separate line.
+const MIN_INLINE_BAR_WIDTH: usize = 12;
 
 #[derive(Args)]
 pub struct Ring {
@@ -36,19 +36,18 @@ impl Ring {
         let ring = client.ring().wait()?;
         let text = match (self.json, scaling::fetch(&client, options)?) {
             (true, scaling) => report::json(&Report { ring, scaling })?,
-            (false, None) => draw(&ring, &BTreeMap::new(), table::columns()),
+            (false, None) => render(&ring, &BTreeMap::new(), table::columns()),
             (false, Some(status)) => {
-                let nodes = draw(&ring, &scaling::rates(&status), table::columns());
+                let nodes = render(&ring, &scaling::rates(&status), table::columns());
                 nodes + &scaling::hot(&status) + &scaling::splits(&status.splits)
             }
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 
-/// The nodes, each with a bar of its replicas on which `│` marks its target; the average; the moves.
-fn draw(ring: &RingStatus, rates: &BTreeMap<&str, u64>, columns: usize) -> String {
+/// Renders the nodes, their average and the moves. `│` marks the target on each node's bar of replicas.
+fn render(ring: &RingStatus, rates: &BTreeMap<&str, u64>, columns: usize) -> String {
     let RingStatus { epoch, partitions, replication_factor, .. } = ring;
     let mut text =
         format!("epoch {epoch}, {partitions} partitions, replication factor {replication_factor}");
@@ -76,21 +75,21 @@ fn nodes(nodes: &[NodeLoad], rates: &BTreeMap<&str, u64>, columns: usize) -> Str
     });
     let rows: Vec<_> =
         table::lines(heading, rows.chain(average(nodes, rates.values().sum()))).collect();
-    let held = held(nodes);
-    let (taken, counted) = (widest(rows.iter()) + 2, widest(held.iter().skip(1)) + 1);
-    let beside = columns >= taken + BESIDE + counted;
-    let room = table::room(columns, counted + if beside { taken } else { 2 });
+    let counts = replica_counts(nodes);
+    let (row_width, count_width) = (widest(rows.iter()) + 2, widest(counts.iter().skip(1)) + 1);
+    let inline = columns >= row_width + MIN_INLINE_BAR_WIDTH + count_width;
+    let bar_width = table::bar_width(columns, count_width + if inline { row_width } else { 2 });
     let scale = nodes.iter().map(|node| node.replicas.max(node.target)).max().unwrap_or_default();
     let bars = nodes.iter().map(|node| {
-        table::bar(node.replicas as u64, Some(node.target as u64), scale as u64, room) + " "
+        table::bar(node.replicas as u64, Some(node.target as u64), scale as u64, bar_width) + " "
     });
-    let (heading, average) = (String::new(), " ".repeat(room + 1));
+    let (heading, average) = (String::new(), " ".repeat(bar_width + 1));
     let bars = std::iter::once(heading).chain(bars).chain(std::iter::once(average));
     let mut text = String::new();
-    for ((row, bar), held) in rows.iter().zip(bars).zip(held) {
-        let bar = bar + &held;
-        text.push_str(&match beside {
-            true => table::pad(row, taken) + &bar,
+    for ((row, bar), counts) in rows.iter().zip(bars).zip(counts) {
+        let bar = bar + &counts;
+        text.push_str(&match inline {
+            true => table::pad(row, row_width) + &bar,
             false => format!("{row}\n  {bar}"),
         });
         text.push('\n');
@@ -98,8 +97,8 @@ fn nodes(nodes: &[NodeLoad], rates: &BTreeMap<&str, u64>, columns: usize) -> Str
     text
 }
 
-/// How many replicas of its target each node holds, under a heading, and on average if there are nodes.
-fn held(nodes: &[NodeLoad]) -> Vec<String> {
+/// The replica column: its heading, each node's count and target, and their averages.
+fn replica_counts(nodes: &[NodeLoad]) -> Vec<String> {
     let each = nodes.iter().map(|node| format!("{} of {}", node.replicas, node.target));
     let replicas = mean(nodes, |node| node.replicas);
     let average = replicas.zip(mean(nodes, |node| node.target));
@@ -107,7 +106,7 @@ fn held(nodes: &[NodeLoad]) -> Vec<String> {
     std::iter::once("REPLICAS (OF TARGET)".into()).chain(each).chain(average).collect()
 }
 
-/// The row below the nodes' own, if there are nodes.
+/// The row of averages, if there are nodes.
 fn average(nodes: &[NodeLoad], rate: u64) -> Option<[String; 8]> {
     let leaders = mean(nodes, |node| node.leaders)?;
     let sum = nodes.iter().map(|node| node.bytes).fold(0, u64::saturating_add);
@@ -117,9 +116,9 @@ fn average(nodes: &[NodeLoad], rate: u64) -> Option<[String; 8]> {
     Some(["average".into(), address, state, zone, weight, leaders, rate, table::bytes(bytes)])
 }
 
-/// What nodes have on average, None without nodes.
-fn mean(nodes: &[NodeLoad], of: fn(&NodeLoad) -> usize) -> Option<String> {
-    let sum: usize = nodes.iter().map(of).sum();
+/// The formatted mean of a field, if there are nodes.
+fn mean(nodes: &[NodeLoad], field: fn(&NodeLoad) -> usize) -> Option<String> {
+    let sum: usize = nodes.iter().map(field).sum();
     (!nodes.is_empty()).then(|| format!("{:.1}", sum as f64 / nodes.len() as f64))
 }
 

@@ -39,8 +39,9 @@ fn ring() -> RingStatus {
 }
 
 #[test]
-fn bars_stand_beside_the_rows_where_there_is_room() {
-    let drawn = draw(&ring(), &[("00abcdef01234567", 900), ("10abcdef01234567", 300)].into(), 127);
+fn bars_are_inline_on_a_wide_terminal() {
+    let drawn =
+        render(&ring(), &[("00abcdef01234567", 900), ("10abcdef01234567", 300)].into(), 127);
     assert_eq!(
         drawn,
         "\
@@ -52,7 +53,7 @@ NODE              ADDRESS         STATE    ZONE    WEIGHT  LEADERS  REQ/S  BYTES
 20abcdef01234567  127.0.0.1:7401  up       rack-1  1.5     0        0      8.0 MiB   ███▏                        │ 8 of 72
 average                                                    16.0     400    40.0 MiB                                40.0 of 40.0
 
-1 move under way, 1.0 MiB of 4.0 MiB sent
+1 move in progress, 1.0 MiB of 4.0 MiB sent
 PARTITION  FROM              TO                SENT
 5          10abcdef01234567  20abcdef01234567  1.0 MiB of 4.0 MiB  ██████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░
 all                                            1.0 MiB of 4.0 MiB  ██████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░
@@ -62,12 +63,12 @@ all                                            1.0 MiB of 4.0 MiB  ████�
 }
 
 #[test]
-fn bars_stand_below_the_rows_where_there_is_none() {
+fn bars_get_separate_lines_on_a_narrow_terminal() {
     let mut ring = ring();
     ring.moves.clear();
     ring.tuning.paused = true;
     ring.nodes.truncate(1);
-    let drawn = draw(&ring, &BTreeMap::new(), 80);
+    let drawn = render(&ring, &BTreeMap::new(), 80);
     assert_eq!(
         drawn,
         "\
@@ -80,14 +81,14 @@ NODE              ADDRESS         STATE  ZONE  WEIGHT  LEADERS  REQ/S  BYTES
 average                                                32.0     0      64.0 MiB
                                            64.0 of 48.0
 
-no moves under way
+no moves in progress
 "
     );
     assert!(drawn.lines().all(|line| console::measure_text_width(line) <= 80));
 }
 
 #[test]
-fn json_has_the_names_that_scripts_go_by() {
+fn json_keys_are_stable() {
     let json: serde_json::Value = serde_json::from_str(&report::json(&ring()).unwrap()).unwrap();
     for name in ["epoch", "partitions", "replication_factor", "nodes", "moves"] {
         assert!(json.get(name).is_some(), "{name}");

@@ -7,7 +7,7 @@ use clap::Args;
 use kvcore::api::{CallOptions, Client, Error, Kind, PartitionId, Result};
 use serde::Serialize;
 
-use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::args::endpoints::{POLL_INTERVAL, RetryWindow, Target};
 use crate::output::{report, scaling};
 
 #[derive(Args)]
@@ -23,12 +23,8 @@ impl Partitions {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let status = client.scaling(options).wait()?;
-        let text = match self.json {
-            true => report::json(&status)?,
-            false => scaling::partitions(&status) + &scaling::splits(&status.splits),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let text = scaling::partitions(&status) + &scaling::splits(&status.splits);
+        report::print_json_or(self.json, &status, &text)
     }
 }
 
@@ -72,35 +68,29 @@ impl Split {
         if !self.no_wait {
             self.wait(&client, &options)?;
         }
-        let text = match (self.json, self.no_wait) {
-            (true, _) => {
-                report::json(&Requested { partitions: &self.partitions, done: !self.no_wait })?
-            }
-            (false, true) => "splitting\n".into(),
-            (false, false) => "split\n".into(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let output = Requested { partitions: &self.partitions, done: !self.no_wait };
+        let text = if self.no_wait { "splitting\n" } else { "split\n" };
+        report::print_json_or(self.json, &output, text)
     }
 
-    /// Waits until the partitions are gone, and says on stderr what that waits for.
+    /// Waits for the splits to finish, and reports their progress on stderr.
     fn wait(&self, client: &Client, options: &CallOptions) -> Result<()> {
-        let (mut hearing, mut said) = (Hearing::begin(), String::new());
+        let (mut retries, mut last_line) = (RetryWindow::start(), String::new());
         loop {
-            if let Some(mut status) = hearing.of(client.scaling(options.clone()).wait())? {
+            if let Some(mut status) = retries.check(client.scaling(options.clone()).wait())? {
                 status.splits.retain(|split| self.partitions.contains(&split.partition));
-                let left =
+                let remaining =
                     status.partitions.iter().any(|it| self.partitions.contains(&it.partition));
-                if !left && status.splits.is_empty() {
+                if !remaining && status.splits.is_empty() {
                     return Ok(());
                 }
                 let line = scaling::headline(&status.splits);
-                if !line.is_empty() && line != said {
-                    report::say(line.trim_end());
-                    said = line;
+                if !line.is_empty() && line != last_line {
+                    report::eprint_line(line.trim_end());
+                    last_line = line;
                 }
             }
-            thread::sleep(PERIOD);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::thread;
 use clap::Args;
 use kvcore::api::{self, CallOptions, Client, Kind, Result, RingStatus, SplitStatus};
 
-use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::args::endpoints::{POLL_INTERVAL, RetryWindow, Target};
 use crate::output::table::Screen;
 use crate::output::{moves, report, scaling, table};
 
@@ -33,15 +33,14 @@ impl Status {
         let text = if self.json {
             report::json(&status)?
         } else {
-            draw(&status, ring(&client)?.as_ref(), table::columns())
+            render(&status, ring(&client)?.as_ref(), table::columns())
                 + &scaling::splits(&splits(&client)?)
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 
-/// The ring; None from a node of a version that does not know it.
+/// The ring status; `None` if the node's version does not support it.
 fn ring(client: &Client) -> Result<Option<RingStatus>> {
     match client.ring().wait() {
         Ok(ring) => Ok(Some(ring)),
@@ -54,42 +53,40 @@ fn splits(client: &Client) -> Result<Vec<SplitStatus>> {
     Ok(scaling::fetch(client, CallOptions::default())?.map(|it| it.splits).unwrap_or_default())
 }
 
-/// Shows how far the moves and splits are, until there are none: on a terminal again and again in one place,
-/// elsewhere one line for each change.
+/// Shows moves and splits until none remain: redrawn in place on a terminal, otherwise a line per change.
 fn watch(client: &Client) -> Result<()> {
     let mut screen = Screen::stdout();
-    let mut hearing = Hearing::begin();
-    let mut said = String::new();
+    let mut retries = RetryWindow::start();
+    let mut last_line = String::new();
     loop {
-        if let Some((status, ring, splits)) = hearing.of(look(client))? {
+        if let Some((status, ring, splits)) = retries.check(fetch(client))? {
             let line = moves::headline(&ring.moves) + &scaling::headline(&splits);
             match &mut screen {
-                Some(screen) => screen.draw(
-                    &(draw(&status, Some(&ring), table::columns()) + &scaling::splits(&splits)),
+                Some(screen) => screen.redraw(
+                    &(render(&status, Some(&ring), table::columns()) + &scaling::splits(&splits)),
                 )?,
-                None if line != said => report::print(line.as_bytes())?,
+                None if line != last_line => report::print(line.as_bytes())?,
                 None => {}
             }
-            said = line;
-            let held = |split: &SplitStatus| ring.tuning.paused && split.stage == "waiting";
+            last_line = line;
+            let is_paused = |split: &SplitStatus| ring.tuning.paused && split.stage == "waiting";
             if ring.moves.is_empty()
-                && splits.iter().all(held)
-                && hearing.of(none_to_come(client, &ring))? == Some(true)
+                && splits.iter().all(is_paused)
+                && retries.check(no_pending_moves(client, &ring))? == Some(true)
             {
                 return Ok(());
             }
         }
-        thread::sleep(PERIOD);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn look(client: &Client) -> Result<(api::Status, RingStatus, Vec<SplitStatus>)> {
+fn fetch(client: &Client) -> Result<(api::Status, RingStatus, Vec<SplitStatus>)> {
     Ok((client.status().wait()?, client.ring().wait()?, splits(client)?))
 }
 
-/// Whether the next look would find no move either. Between the end of some moves and the beginning of
-/// the next there may be a moment without any.
-fn none_to_come(client: &Client, ring: &RingStatus) -> Result<bool> {
+/// Whether no further move will start. Between two rounds of moves, there may briefly be none in progress.
+fn no_pending_moves(client: &Client, ring: &RingStatus) -> Result<bool> {
     if ring.tuning.paused {
         return Ok(true);
     }
@@ -97,12 +94,12 @@ fn none_to_come(client: &Client, ring: &RingStatus) -> Result<bool> {
     Ok(plan.moves.is_empty())
 }
 
-/// A node and its cluster, one fact a line, then the moves.
-fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> String {
+/// Renders the status, one field per line, followed by the moves.
+fn render(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> String {
     let paused = ring.is_some_and(|ring| ring.tuning.paused);
-    // The ring is a little newer, and its moves stand below.
+    // Prefer the ring's count, which is newer and matches the table below.
     let moves = ring.map_or(status.moves, |ring| ring.moves.len());
-    let facts = [
+    let fields = [
         ("node", status.node.clone()),
         ("address", status.address.clone()),
         ("version", status.version.clone()),
@@ -115,7 +112,7 @@ fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> Stri
             "data",
             match (status.durable, status.full) {
                 (true, false) => "on disk",
-                (true, true) => "on disk, which is full: no writes are taken here",
+                (true, true) => "on disk (full: this node rejects writes)",
                 (false, _) => "in memory",
             }
             .to_owned(),
@@ -123,16 +120,17 @@ fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> Stri
         ("leaving", if status.leaving { "yes" } else { "no" }.to_owned()),
         ("replicas here", format!("{} ({} leading)", status.replicas, status.leaders)),
         ("lagging here", status.lagging.to_string()),
-        ("damaged here", status.damaged.to_string()),
+        ("corrupt here", status.damaged.to_string()),
         ("leaderless", status.leaderless.to_string()),
-        ("without majority", numbers(&status.stuck)),
+        ("without quorum", format_partitions(&status.stuck)),
         ("under-replicated", status.under_replicated.to_string()),
         (
-            "moves under way",
-            format!("{moves}{}", if paused { ", paused: no more begin" } else { "" }),
+            "moves in progress",
+            format!("{moves}{}", if paused { " (rebalancing paused)" } else { "" }),
         ),
     ];
-    let mut text: String = facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect();
+    let mut text: String =
+        fields.iter().map(|(name, value)| format!("{name:<20}{value}\n")).collect();
     if !status.stuck.is_empty() {
         text.push_str("\nThere is no quorum. Start the stopped nodes; if their data is lost, see docs/recovery.md.\n");
     } else if status.metadata_leader.is_none() {
@@ -147,8 +145,8 @@ fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> Stri
     text
 }
 
-/// How many partitions, and which.
-fn numbers(partitions: &[u16]) -> String {
+/// Formats the count and the ids of partitions.
+fn format_partitions(partitions: &[u16]) -> String {
     match partitions {
         [] => "0".to_owned(),
         some => {
@@ -164,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    fn known() -> api::Status {
+    fn sample_status() -> api::Status {
         api::Status {
             node: "7".into(),
             metadata_leader: Some("7".into()),
@@ -177,29 +175,29 @@ mod tests {
     }
 
     #[test]
-    fn a_status_is_told_in_lines_and_read_back_from_json() {
-        let text = draw(&known(), None, 80);
+    fn status_renders_as_text_and_round_trips_as_json() {
+        let text = render(&sample_status(), None, 80);
         assert!(text.contains("replicas here       3 (1 leading)\n"), "{text}");
         assert!(text.contains("data                on disk\n"), "{text}");
-        assert!(text.contains("without majority    0\n"), "{text}");
-        assert!(text.ends_with("moves under way     1\n"), "{text}");
-        let text = draw(&api::Status { stuck: vec![3, 17], ..known() }, None, 80);
-        assert!(text.contains("without majority    2: partitions 3, 17\n"), "{text}");
+        assert!(text.contains("without quorum      0\n"), "{text}");
+        assert!(text.ends_with("moves in progress   1\n"), "{text}");
+        let text = render(&api::Status { stuck: vec![3, 17], ..sample_status() }, None, 80);
+        assert!(text.contains("without quorum      2: partitions 3, 17\n"), "{text}");
         assert!(text.contains("There is no quorum"), "{text}");
-        let text = draw(&api::Status { metadata_leader: None, ..known() }, None, 80);
+        let text = render(&api::Status { metadata_leader: None, ..sample_status() }, None, 80);
         assert!(text.contains("docs/recovery.md") && !text.contains("no quorum"), "{text}");
-        let read: api::Status = serde_json::from_str(&report::json(&known()).unwrap()).unwrap();
-        assert_eq!(read, known());
+        let read: api::Status =
+            serde_json::from_str(&report::json(&sample_status()).unwrap()).unwrap();
+        assert_eq!(read, sample_status());
     }
 
     #[test]
-    fn moves_under_way_follow_with_their_bars() {
+    fn moves_are_listed_with_progress_bars() {
         let moving = MoveStatus { partition: 3, bytes: 1024, sent: 512, ..MoveStatus::default() };
         let tuning = Tuning { paused: true, ..Tuning::default() };
         let ring = RingStatus { moves: vec![moving], tuning, ..RingStatus::default() };
-        let text = draw(&known(), Some(&ring), 80);
-        let (_, moves) =
-            text.split_once("moves under way     1, paused: no more begin\n\n").unwrap();
+        let text = render(&sample_status(), Some(&ring), 80);
+        let (_, moves) = text.split_once("moves in progress   1 (rebalancing paused)\n\n").unwrap();
         assert_eq!(moves, moves::table(&ring.moves, 80));
         assert!(moves.contains("512 B of 1.0 KiB"), "{moves}");
     }

@@ -24,7 +24,7 @@ pub struct Transfer {
 }
 
 #[derive(Serialize)]
-struct Told {
+struct JsonOutput {
     partition: u16,
     node: String,
 }
@@ -32,13 +32,9 @@ struct Told {
 impl Transfer {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
-        let node = self.node.of(&client)?;
+        let node = self.node.resolve(&client)?;
         client.transfer(PartitionId(self.partition), node, options).wait()?;
-        let text = match self.json {
-            true => report::json(&Told { partition: self.partition, node: node.to_string() })?,
-            false => "transferring\n".into(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let output = JsonOutput { partition: self.partition, node: node.to_string() };
+        report::print_json_or(self.json, &output, "transferring\n")
     }
 }

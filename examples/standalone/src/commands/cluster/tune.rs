@@ -44,7 +44,6 @@ pub struct Tune {
 }
 
 impl Tune {
-    /// What is to change.
     fn change(&self) -> Retune {
         let milliseconds =
             |time: Seconds| u64::try_from(Duration::from(time).as_millis()).unwrap_or(u64::MAX);
@@ -81,12 +80,8 @@ impl Tune {
             true => Some(client.rescale(change, options).wait()?),
             false => scaling::fetch(&client, options)?.map(|status| status.settings),
         };
-        let text = match self.json {
-            true => report::json(&Settings { tuning, scaling })?,
-            false => draw(&tuning) + &scaling.as_ref().map(draw_scaling).unwrap_or_default(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let text = render(&tuning) + &scaling.as_ref().map(render_scaling).unwrap_or_default();
+        report::print_json_or(self.json, &Settings { tuning, scaling }, &text)
     }
 }
 
@@ -99,7 +94,7 @@ struct Settings {
 }
 
 #[derive(Args)]
-pub struct Pause {
+pub struct SetPaused {
     /// Print a JSON object: paused
     #[arg(long)]
     json: bool,
@@ -107,46 +102,17 @@ pub struct Pause {
     target: Target,
 }
 
-impl Pause {
-    pub fn run(self) -> Result<ExitCode> {
-        pause(&self.target, true, self.json)
+impl SetPaused {
+    pub fn run(self, paused: bool) -> Result<ExitCode> {
+        let (client, options) = self.target.connect()?;
+        let change = Retune { paused: Some(paused), ..Retune::default() };
+        let paused = client.tune(change, options).wait()?.paused;
+        let text = if paused { "paused\n" } else { "resumed\n" };
+        report::print_json_or(self.json, &serde_json::json!({ "paused": paused }), text)
     }
 }
 
-#[derive(Args)]
-pub struct Resume {
-    /// Print a JSON object: paused
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    target: Target,
-}
-
-impl Resume {
-    pub fn run(self) -> Result<ExitCode> {
-        pause(&self.target, false, self.json)
-    }
-}
-
-#[derive(Serialize)]
-struct Told {
-    paused: bool,
-}
-
-fn pause(target: &Target, paused: bool, json: bool) -> Result<ExitCode> {
-    let (client, options) = target.connect()?;
-    let change = Retune { paused: Some(paused), ..Retune::default() };
-    let tuning = client.tune(change, options).wait()?;
-    let text = match (json, tuning.paused) {
-        (true, paused) => report::json(&Told { paused })?,
-        (_, true) => "paused\n".into(),
-        _ => "resumed\n".into(),
-    };
-    report::print(text.as_bytes())?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// A part of a whole, as the cluster keeps it.
+/// A fraction in thousandths, as the cluster stores it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Fraction {
     milli: u32,
@@ -164,52 +130,46 @@ impl FromStr for Fraction {
     }
 }
 
-fn draw_scaling(scaling: &Scaling) -> String {
-    let facts = [
+fn render_scaling(scaling: &Scaling) -> String {
+    let fields = [
         ("replication factor", scaling.replication_factor.to_string()),
         ("auto split", if scaling.auto_split { "on" } else { "off" }.into()),
         ("split size", table::bytes(scaling.split_size)),
     ];
-    facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect()
+    fields.iter().map(|(name, value)| format!("{name:<20}{value}\n")).collect()
 }
 
-/// One setting a line.
-fn draw(tuning: &Tuning) -> String {
+/// Renders one setting per line.
+fn render(tuning: &Tuning) -> String {
     let seconds = tuning.dead_node_timeout().as_secs_f64();
-    let facts = [
+    let fields = [
         ("moves per node", tuning.moves_per_node.to_string()),
         (
             "move rate",
             match tuning.move_rate {
-                0 => "0: each node's own".into(),
-                rate => format!("{} a second", table::bytes(rate)),
+                0 => "0 (each node's --snapshot-rate)".into(),
+                rate => format!("{}/s", table::bytes(rate)),
             },
         ),
         ("dead node timeout", format!("{seconds} seconds")),
         ("max dead fraction", (f64::from(tuning.max_dead_milli) / 1000.0).to_string()),
         ("paused", if tuning.paused { "yes" } else { "no" }.into()),
     ];
-    facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect()
+    fields.iter().map(|(name, value)| format!("{name:<20}{value}\n")).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        tune: Tune,
-    }
+    use crate::args::parse_flags;
 
     fn change(line: &[&str]) -> Result<Retune, clap::Error> {
-        Line::try_parse_from([&["tune"], line].concat()).map(|line| line.tune.change())
+        parse_flags::<Tune>(line).map(|tune| tune.change())
     }
 
     #[test]
-    fn what_is_not_named_is_not_changed() {
+    fn only_given_flags_change_settings() {
         assert_eq!(change(&[]).unwrap(), Retune::default());
         let all = [
             "--moves-per-node=8",
@@ -217,40 +177,40 @@ mod tests {
             "--dead-node-timeout=1.5",
             "--max-dead-fraction=1.001",
         ];
-        let wanted = Retune {
+        let expected = Retune {
             moves_per_node: Some(8),
             move_rate: Some(32 << 20),
             paused: None,
             dead_node_timeout_ms: Some(1500),
             max_dead_milli: Some(1001),
         };
-        assert_eq!(change(&all).unwrap(), wanted);
+        assert_eq!(change(&all).unwrap(), expected);
         assert_eq!(change(&["--move-rate", "0"]).unwrap().move_rate, Some(0));
         assert_eq!(change(&["--max-dead-fraction", "0.5"]).unwrap().max_dead_milli, Some(500));
     }
 
     #[test]
-    fn a_fraction_is_one() {
+    fn invalid_fractions_are_rejected() {
         for bad in ["0", "0.0001", "-0.5", "1.01", "nan", "inf", "50%", ""] {
             assert!(bad.parse::<Fraction>().is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn settings_are_told_in_lines() {
+    fn renders_one_setting_per_line() {
         assert_eq!(
-            draw(&Tuning::default()),
+            render(&Tuning::default()),
             "\
 moves per node      1
-move rate           0: each node's own
+move rate           0 (each node's --snapshot-rate)
 dead node timeout   300 seconds
 max dead fraction   0.5
 paused              no
 "
         );
         let change = Retune { move_rate: Some(32 << 20), paused: Some(true), ..Retune::default() };
-        let text = draw(&Tuning::default().changed(&change).unwrap());
-        assert!(text.contains("move rate           32.0 MiB a second\n"), "{text}");
+        let text = render(&Tuning::default().changed(&change).unwrap());
+        assert!(text.contains("move rate           32.0 MiB/s\n"), "{text}");
         assert!(text.contains("paused              yes\n"), "{text}");
     }
 }

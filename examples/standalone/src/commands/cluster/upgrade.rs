@@ -53,8 +53,7 @@ impl Upgrade {
                 "finalized\n".into()
             }
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 

@@ -31,12 +31,7 @@ impl Colocate {
         let (client, options) = self.target.connect()?;
         let prefix = bytes(self.prefix);
         client.colocate(prefix.clone(), self.segments, options).wait()?;
-        let text = match self.json {
-            true => report::json(&object(&prefix, self.segments))?,
-            false => "declared\n".into(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_json_or(self.json, &object(&prefix, self.segments), "declared\n")
     }
 }
 

@@ -69,8 +69,7 @@ impl Commit {
             true => report::json(&results.into_iter().map(object).collect::<Vec<_>>())?,
             false => results.into_iter().map(line).collect(),
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 

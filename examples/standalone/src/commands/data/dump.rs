@@ -13,14 +13,15 @@ use kvcore::api::{Bytes, CallOptions, Client, Error, Kind, Result, Scan, ScanOpt
 use serde::Serialize;
 
 use crate::args::confirm::Confirm;
-use crate::args::consistency::Freshness;
+use crate::args::consistency::ReadFlags;
 use crate::args::endpoints::{Target, retry};
 use crate::args::path;
-use crate::bulk::atomic_file::Part;
-use crate::bulk::partial_dump::Beginning;
+use crate::bulk::atomic_file::AtomicFile;
+use crate::bulk::partial_dump::PartialDump;
 use crate::bulk::sink::Sink;
 use crate::bulk::ttls::{self, Reader};
 use crate::codec::{Format, LINE_BYTES};
+use crate::errors::bad_file;
 use crate::output::{progress_bar, report, table};
 
 #[derive(Args)]
@@ -41,50 +42,49 @@ pub struct Dump {
     #[arg(long, requires = "file")]
     json: bool,
     #[command(flatten)]
-    freshness: Freshness,
+    freshness: ReadFlags,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
     target: Target,
 }
 
-/// What is printed at the end.
 #[derive(Serialize)]
 struct Dumped {
-    /// Lines dumped now.
+    /// Lines written by this run.
     dumped: u64,
-    /// Lines that had been dumped before.
+    /// Lines written by earlier runs.
     before: u64,
 }
 
 impl Dump {
-    /// Writes all lines; prints how many there are if they are not on stdout themselves.
+    /// Writes the dump, and prints the line count unless the dump goes to stdout.
     ///
     /// # Errors
-    /// Those of a scan, but one that may pass only after a minute; those of [`Sink`]; `InvalidArgument` if what is
-    /// there of an earlier dump is not the beginning of this one.
+    /// Those of a scan (transient ones only after a minute) and of [`Sink`]; `InvalidArgument` if the interrupted
+    /// dump does not match the flags.
     pub fn run(self) -> Result<ExitCode> {
-        let beginning = self.beginning()?;
-        let before = beginning.lines;
+        let partial = self.partial_dump()?;
+        let before = partial.lines;
         // Starting over empties FILE.part, so that waits for the confirmation.
         let resumed = self.file().filter(|_| self.resume);
-        let resumed = resumed.map(|file| Part::resume(file, beginning.bytes)).transpose()?;
+        let resumed = resumed.map(|file| AtomicFile::resume(file, partial.bytes)).transpose()?;
         let (client, _) = self.target.connect()?;
         self.confirm_replacement(&client)?;
         let mut sink = match (resumed, self.file()) {
             (Some(part), _) => Sink::File(part),
-            (None, Some(file)) => Sink::File(Part::resume(file, 0)?),
+            (None, Some(file)) => Sink::File(AtomicFile::resume(file, 0)?),
             (None, None) => Sink::lines(self.format),
         };
-        let scan = client.scan(self.options(beginning.last))?;
+        let scan = client.scan(self.options(partial.last_key))?;
         let (consistency, prefer) = (self.freshness.consistency(), self.freshness.prefer());
         let reader = Reader {
             client,
             options: CallOptions { consistency, prefer, ..CallOptions::default() },
         };
-        // Lines and a bar on one terminal would be neither.
-        let alone = self.file().is_none() && io::stdout().is_terminal();
-        let bar = if alone { ProgressBar::hidden() } else { progress_bar::keys("dumping")? };
+        // A progress bar would garble a dump on the same terminal.
+        let on_terminal = self.file().is_none() && io::stdout().is_terminal();
+        let bar = if on_terminal { ProgressBar::hidden() } else { progress_bar::keys("dumping")? };
         let dumped = dump(&scan, &reader, self.format, &mut sink, &bar);
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };
@@ -98,14 +98,14 @@ impl Dump {
         }
         sink.finish()?;
         if self.file().is_some() {
-            let told = Dumped { dumped, before };
-            let text = if self.json { report::json(&told)? } else { told.draw() };
+            let output = Dumped { dumped, before };
+            let text = if self.json { report::json(&output)? } else { output.render() };
             report::print(text.as_bytes())?;
         }
         Ok(ExitCode::SUCCESS)
     }
 
-    /// The file, if it is one.
+    /// The output file; `None` for stdout.
     fn file(&self) -> Option<&Path> {
         self.file.as_deref().filter(|file| file.as_os_str() != "-")
     }
@@ -119,7 +119,7 @@ impl Dump {
 
     fn confirm_replacement(&self, client: &Client) -> Result<()> {
         let Some((file, size)) = self.replaced() else { return Ok(()) };
-        let effect = |what| Ok(format!("replaces {} ({size}), {what}", file.display()));
+        let effect = |message| Ok(format!("replaces {} ({size}), {message}", file.display()));
         match is_dump(file, self.format) {
             true => self.confirm.ask(Some(client), || effect("an earlier dump")),
             false => self
@@ -128,27 +128,26 @@ impl Dump {
         }
     }
 
-    /// What was dumped before and is to be gone on with.
-    fn beginning(&self) -> Result<Beginning> {
+    /// The interrupted dump to resume; empty without `--resume`.
+    fn partial_dump(&self) -> Result<PartialDump> {
         if !self.resume {
-            self.file().map_or(Ok(()), |file| Beginning::check_replaceable(file, self.format))?;
-            return Ok(Beginning::default());
+            self.file().map_or(Ok(()), |file| PartialDump::check_replaceable(file, self.format))?;
+            return Ok(PartialDump::default());
         }
         let Some(file) = self.file() else {
             return Err(Error::new(Kind::InvalidArgument, "--resume requires a file, not stdout"));
         };
-        let found = Beginning::of(file, self.format)?;
+        let found = PartialDump::read(file, self.format)?;
         let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
-        if found.last.as_ref().is_some_and(|last| !last.starts_with(prefix)) {
-            let what = "the interrupted dump used another prefix; use that or omit --resume";
-            return Err(Error::new(Kind::InvalidArgument, what)
-                .with("file", Part::of(file).display())
+        if found.last_key.as_ref().is_some_and(|last| !last.starts_with(prefix)) {
+            let message = "the interrupted dump used another prefix; use that or omit --resume";
+            return Err(bad_file(&AtomicFile::temp_path_for(file), message)
                 .with("prefix", String::from_utf8_lossy(prefix)));
         }
         Ok(found)
     }
 
-    /// All keys, or those behind the last one that was dumped.
+    /// The options for a scan that starts after `last`, if given.
     fn options(&self, last: Option<Bytes>) -> ScanOptions {
         ScanOptions {
             prefix: self.prefix.clone().map(|prefix| Bytes::from(prefix.into_vec())),
@@ -161,7 +160,7 @@ impl Dump {
 }
 
 impl Dumped {
-    fn draw(&self) -> String {
+    fn render(&self) -> String {
         match self.before {
             0 => format!("dumped {}\n", self.dumped),
             before => format!("dumped {}, after {before} before\n", self.dumped),
@@ -169,7 +168,7 @@ impl Dumped {
     }
 }
 
-/// Whether the first line of a file is one of a dump.
+/// Whether a file begins with a valid dump line.
 fn is_dump(file: &Path, format: Format) -> bool {
     let mut line = Vec::new();
     let read = File::open(file).and_then(|file| {
@@ -178,7 +177,7 @@ fn is_dump(file: &Path, format: Format) -> bool {
     read.is_ok() && line.strip_suffix(b"\n").is_some_and(|line| format.read(line).is_ok())
 }
 
-/// How many were written; None if nobody reads them any more.
+/// Returns the number of lines written, or `None` if the pipe was closed.
 fn dump(
     scan: &Scan,
     reader: &Reader,
@@ -205,55 +204,50 @@ fn dump(
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use kvcore::api::{Consistency, Prefer};
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        dump: Dump,
-    }
-
-    fn dump(line: &[&str]) -> Result<Dump, clap::Error> {
-        Line::try_parse_from([&["dump"], line].concat()).map(|line| line.dump)
-    }
+    use crate::args::parse_flags;
 
     #[test]
     fn only_a_file_can_be_resumed() {
-        assert!(dump(&["--resume"]).is_err());
-        assert!(dump(&["--json"]).is_err());
-        let stdout = dump(&["-", "--resume"]).unwrap();
-        assert_eq!(stdout.beginning().unwrap_err().kind(), Kind::InvalidArgument);
+        assert!(parse_flags::<Dump>(&["--resume"]).is_err());
+        assert!(parse_flags::<Dump>(&["--json"]).is_err());
+        let stdout = parse_flags::<Dump>(&["-", "--resume"]).unwrap();
+        assert_eq!(stdout.partial_dump().unwrap_err().kind(), Kind::InvalidArgument);
     }
 
     #[test]
-    fn it_goes_on_behind_the_last_key_up_to_the_end_of_the_prefix() {
-        let asked = |line: &[&str], last: Option<&str>| {
-            let options = dump(line).unwrap().options(last.map(|last| last.to_owned().into()));
+    fn resumes_after_the_last_key_within_the_prefix() {
+        let range = |line: &[&str], last: Option<&str>| {
+            let options =
+                parse_flags::<Dump>(line).unwrap().options(last.map(|last| last.to_owned().into()));
             (options.prefix, options.start, options.end)
         };
         let key = |key: &'static str| Some(Bytes::from(key));
-        assert_eq!(asked(&[], None), (None, None, None));
-        assert_eq!(asked(&[], Some("k")), (None, key("k\0"), None));
-        assert_eq!(asked(&["--prefix=ab"], None), (key("ab"), None, None));
-        assert_eq!(asked(&["--prefix=ab"], Some("abc")), (key("ab"), key("abc\0"), None));
-        let stale = dump(&["--consistency=stale", "--prefer=nearest"]).unwrap().options(None);
+        assert_eq!(range(&[], None), (None, None, None));
+        assert_eq!(range(&[], Some("k")), (None, key("k\0"), None));
+        assert_eq!(range(&["--prefix=ab"], None), (key("ab"), None, None));
+        assert_eq!(range(&["--prefix=ab"], Some("abc")), (key("ab"), key("abc\0"), None));
+        let stale = parse_flags::<Dump>(&["--consistency=stale", "--prefer=nearest"])
+            .unwrap()
+            .options(None);
         assert_eq!((stale.consistency, stale.prefer), (Consistency::Stale, Prefer::Nearest));
     }
 
     #[test]
-    fn an_earlier_dump_counts_only_if_it_is_asked_for_and_has_the_prefix() {
+    fn resuming_requires_the_flag_and_a_matching_prefix() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         std::fs::write(dir.path().join("file.part"), "ab\t1\nac\t").unwrap();
-        let beginning = |more: &[&str]| {
-            dump(&[&[file.to_str().unwrap(), "--format=tsv"], more].concat()).unwrap().beginning()
+        let partial = |more: &[&str]| {
+            parse_flags::<Dump>(&[&[file.to_str().unwrap(), "--format=tsv"], more].concat())
+                .unwrap()
+                .partial_dump()
         };
-        assert_eq!(beginning(&[]).unwrap(), Beginning::default());
-        assert_eq!(beginning(&["--resume", "--prefix=a"]).unwrap().lines, 1);
-        let other = beginning(&["--resume", "--prefix=b"]).unwrap_err();
+        assert_eq!(partial(&[]).unwrap(), PartialDump::default());
+        assert_eq!(partial(&["--resume", "--prefix=a"]).unwrap().lines, 1);
+        let other = partial(&["--resume", "--prefix=b"]).unwrap_err();
         assert_eq!(other.kind(), Kind::InvalidArgument);
         assert!(other.message().contains("another prefix"), "{other}");
     }

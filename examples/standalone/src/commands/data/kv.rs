@@ -10,14 +10,14 @@ use clap::Args;
 use kvcore::api::{Bytes, CallOptions, Entry, Expiry, Result, TtlOptions, limits};
 use serde::Serialize;
 
-use crate::args::consistency::{self, Freshness};
+use crate::args::consistency::{self, ReadFlags};
 use crate::args::endpoints::Target;
 use crate::args::fence::Fenced;
 use crate::args::ttl;
 use crate::codec::Object;
 use crate::output::report;
 
-/// What must hold of a key for it to be changed.
+/// The precondition of a write.
 #[derive(Args)]
 struct IfRevision {
     /// Only if the key has this revision (0: absent); otherwise fail and report the current revision
@@ -51,11 +51,6 @@ pub struct Put {
     target: Target,
 }
 
-#[derive(Serialize)]
-struct Written {
-    revision: u64,
-}
-
 impl Put {
     pub fn run(self) -> Result<ExitCode> {
         let value = if self.value == "-" { stdin()? } else { self.value.into_vec().into() };
@@ -68,12 +63,7 @@ impl Put {
         let expiry = Expiry::new(self.ttl, None)?.keeping(self.keep_ttl)?;
         let revision =
             client.put_with(bytes(self.key), value, expiry, self.fenced.fence, options).wait()?;
-        let text = match self.json {
-            true => report::json(&Written { revision })?,
-            false => format!("{revision}\n"),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_number("revision", revision, self.json)
     }
 }
 
@@ -90,14 +80,14 @@ pub struct Get {
     #[arg(long, conflicts_with_all = ["json", "revision"])]
     raw: bool,
     #[command(flatten)]
-    freshness: Freshness,
+    freshness: ReadFlags,
     #[command(flatten)]
     target: Target,
 }
 
-/// A key and what is known of it.
+/// The output of `get --json`.
 #[derive(Serialize)]
-struct Found {
+struct GetOutput {
     #[serde(flatten)]
     object: Object,
     consistency: &'static str,
@@ -114,7 +104,7 @@ impl Get {
             Some(entry) => {
                 let value = [&entry.value, b"\n".as_slice()].concat();
                 let text = match (self.json, self.revision) {
-                    (true, _) => found(&key, &entry)?.into_bytes(),
+                    (true, _) => entry_json(&key, &entry)?.into_bytes(),
                     (_, true) => [format!("{}\t", entry.revision).as_bytes(), &value].concat(),
                     _ => value,
                 };
@@ -122,7 +112,7 @@ impl Get {
                 Ok(ExitCode::SUCCESS)
             }
             None => {
-                report::say("absent");
+                report::eprint_line("absent");
                 Ok(ExitCode::FAILURE)
             }
         }
@@ -143,23 +133,13 @@ pub struct Delete {
     target: Target,
 }
 
-#[derive(Serialize)]
-struct Deleted {
-    existed: bool,
-}
-
 impl Delete {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let options = CallOptions { if_revision: self.condition.if_revision, ..options };
         let existed = client.delete_with(bytes(self.key), self.fenced.fence, options).wait()?;
-        let text = match (self.json, existed) {
-            (true, existed) => report::json(&Deleted { existed })?,
-            (_, true) => "deleted\n".into(),
-            _ => "absent\n".into(),
-        };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        let text = if existed { "deleted\n" } else { "absent\n" };
+        report::print_json_or(self.json, &serde_json::json!({ "existed": existed }), text)
     }
 }
 
@@ -187,8 +167,7 @@ impl Increment {
         let (client, options) = self.target.connect()?;
         let ttl = TtlOptions { ttl: self.ttl, keep_ttl: self.keep_ttl };
         let value = client.increment_with(bytes(self.key), self.by, ttl, options).wait()?;
-        report::print_number("value", value, self.json)?;
-        Ok(ExitCode::SUCCESS)
+        report::print_number("value", value, self.json)
     }
 }
 
@@ -205,15 +184,13 @@ impl Members {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         let members = client.members().wait()?;
-        let text = if self.json { report::json(&members)? } else { report::members(&members) };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_json_or(self.json, &members, &report::members(&members))
     }
 }
 
-fn found(key: &Bytes, entry: &Entry) -> Result<String> {
-    let object = Object::of(key, Some(&entry.value), entry.revision);
-    report::json(&Found { object, consistency: consistency::name(entry.consistency) })
+fn entry_json(key: &Bytes, entry: &Entry) -> Result<String> {
+    let object = Object::new(key, Some(&entry.value), entry.revision);
+    report::json(&GetOutput { object, consistency: consistency::name(entry.consistency) })
 }
 
 /// An argument as a key or value, without any decoding.
@@ -221,49 +198,43 @@ pub fn bytes(argument: OsString) -> Bytes {
     argument.into_vec().into()
 }
 
-/// All of stdin, but no more than it takes to see that it is above the limit of a value.
+/// Reads stdin, up to one byte more than the value size limit.
 pub fn stdin() -> Result<Bytes> {
     let mut value = Vec::new();
-    let most = limits::VALUE_BYTES as u64 + 1;
-    std::io::stdin().lock().take(most).read_to_end(&mut value)?;
+    let limit = limits::VALUE_BYTES as u64 + 1;
+    std::io::stdin().lock().take(limit).read_to_end(&mut value)?;
     Ok(value.into())
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use kvcore::api::Consistency;
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        get: Get,
-    }
+    use crate::args::parse_flags;
 
     #[test]
-    fn what_is_found_is_told_with_how_it_was_read() {
-        let told = |key: &'static [u8], value: &'static [u8]| -> serde_json::Value {
+    fn json_output_includes_the_consistency_level() {
+        let output = |key: &'static [u8], value: &'static [u8]| -> serde_json::Value {
             let value = Bytes::from_static(value);
             let entry = Entry { value, revision: 7, consistency: Consistency::Stale };
-            serde_json::from_str(&found(&Bytes::from_static(key), &entry).unwrap()).unwrap()
+            serde_json::from_str(&entry_json(&Bytes::from_static(key), &entry).unwrap()).unwrap()
         };
         let text = serde_json::json!({
             "key": "a", "value": "", "revision": 7, "consistency": "stale"
         });
-        assert_eq!(told(b"a", b""), text);
+        assert_eq!(output(b"a", b""), text);
         let other = serde_json::json!({
             "key_base64": "/w==", "value_base64": "AP8=", "revision": 7, "consistency": "stale"
         });
-        assert_eq!(told(b"\xff", b"\0\xff"), other);
+        assert_eq!(output(b"\xff", b"\0\xff"), other);
     }
 
     #[test]
-    fn a_value_is_told_in_one_way() {
-        let line = |line: &[&str]| Line::try_parse_from([&["get", "key"], line].concat());
-        assert!(line(&["--revision"]).is_ok_and(|line| line.get.revision));
-        assert!(line(&["--json"]).is_ok_and(|line| line.get.json));
+    fn output_flags_are_mutually_exclusive() {
+        let line = |line: &[&str]| parse_flags::<Get>(&[&["key"], line].concat());
+        assert!(line(&["--revision"]).is_ok_and(|get| get.revision));
+        assert!(line(&["--json"]).is_ok_and(|get| get.json));
         assert!(line(&["--json", "--revision"]).is_err());
         assert!(line(&["--raw", "--json"]).is_err());
         assert!(line(&["--raw", "--revision"]).is_err());

@@ -14,13 +14,14 @@ use crate::args::confirm::Confirm;
 use crate::args::endpoints::{Target, retry};
 use crate::args::path;
 use crate::bulk::batches::Batches;
-use crate::bulk::checkpoint::{Place, Progress};
+use crate::bulk::checkpoint::{Checkpoint, Position};
 use crate::bulk::preview::Preview;
 use crate::codec::Record;
+use crate::errors::bad_file;
 use crate::import::{self, Receiver};
 use crate::output::{progress_bar, report, table};
 
-/// A batch is sent when it has that many bytes, however few its records are.
+/// A batch is sent at this size, regardless of its record count.
 const BATCH_BYTES: usize = 1024 * 1024;
 
 #[derive(Args)]
@@ -48,12 +49,11 @@ pub struct Load {
     target: Target,
 }
 
-/// What is printed at the end.
 #[derive(Serialize)]
 struct Loaded {
-    /// Pairs loaded now.
+    /// Pairs loaded by this run.
     loaded: u64,
-    /// Pairs that had been loaded before.
+    /// Pairs loaded by earlier runs.
     before: u64,
 }
 
@@ -65,8 +65,7 @@ impl Load {
     /// only after a minute.
     pub fn run(self) -> Result<ExitCode> {
         let text = if self.dry_run { self.preview()? } else { self.load()? };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 
     fn preview(&self) -> Result<String> {
@@ -77,8 +76,8 @@ impl Load {
     }
 
     fn load(&self) -> Result<String> {
-        let confirmed = self.ask()?;
-        let (progress, start) = self.checkpoint()?;
+        let confirmed = self.confirm_overwrite()?;
+        let (checkpoint, start) = self.checkpoint()?;
         let (reader, bytes) = self.open()?;
         let client = match confirmed {
             Some(client) => client,
@@ -91,9 +90,9 @@ impl Load {
             has_seen_jobs: false,
             batch: Batch::default(),
             batch_records: self.batch.into(),
-            progress,
+            checkpoint,
             start,
-            parsed: Place::default(),
+            parsed: Position::default(),
             write_failed: false,
             bar: &bar,
         };
@@ -105,23 +104,23 @@ impl Load {
             Ok(_) => loader.finish(),
         };
         bar.finish_and_clear();
-        if let Some(progress) = &mut loader.progress {
+        if let Some(checkpoint) = &mut loader.checkpoint {
             match &loaded {
-                Ok(()) => progress.remove()?,
+                Ok(()) => checkpoint.remove()?,
                 // The first error is the one to report.
-                Err(_) => drop(progress.save(loader.batches.acknowledged())),
+                Err(_) => drop(checkpoint.save(loader.batches.acknowledged())),
             }
         }
         loaded?;
         let loaded =
             Loaded { loaded: loader.parsed.records - start.records, before: start.records };
-        if self.json { report::json(&loaded) } else { Ok(loaded.draw()) }
+        if self.json { report::json(&loaded) } else { Ok(loaded.render()) }
     }
 
-    /// Asks unless the cluster is empty, before the checkpoint is touched. Returns the client if that needed one.
-    fn ask(&self) -> Result<Option<Client>> {
+    /// Prompts unless the cluster is empty, before the checkpoint is touched. Returns the client if that needed one.
+    fn confirm_overwrite(&self) -> Result<Option<Client>> {
         let file = fs::metadata(&self.file).ok().filter(|file| !file.is_dir());
-        let Some(file) = file.filter(|_| !self.is_stdin() && self.confirm.asks()) else {
+        let Some(file) = file.filter(|_| !self.is_stdin() && self.confirm.will_prompt()) else {
             return Ok(None);
         };
         let (client, _) = self.target.connect()?;
@@ -153,7 +152,7 @@ impl Load {
         if self.is_stdin() {
             return Ok((Box::new(io::stdin().lock()), None));
         }
-        let refused = |cause: &str| self.with_file(Error::new(Kind::InvalidArgument, cause));
+        let refused = |cause: &str| bad_file(&self.file, cause);
         let unreadable = |error: io::Error| refused("the file cannot be read").because(error);
         let file = File::open(&self.file).map_err(unreadable)?;
         let metadata = file.metadata().map_err(unreadable)?;
@@ -166,27 +165,27 @@ impl Load {
         Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
     }
 
-    /// The checkpoint if the input is a regular file, and the place after which to load.
-    fn checkpoint(&self) -> Result<(Option<Progress>, Place)> {
+    /// The checkpoint if the input is a regular file, and the position after which to load.
+    fn checkpoint(&self) -> Result<(Option<Checkpoint>, Position)> {
         if self.is_stdin() || !fs::metadata(&self.file).is_ok_and(|metadata| metadata.is_file()) {
             if self.resume {
                 let message = "--resume requires an existing regular file";
-                return Err(self.with_file(Error::new(Kind::InvalidArgument, message)));
+                return Err(bad_file(&self.file, message));
             }
-            return Ok((None, Place::default()));
+            return Ok((None, Position::default()));
         }
-        let progress = Progress::of(&self.file);
-        progress.check_replaceable()?;
+        let checkpoint = Checkpoint::for_input(&self.file);
+        checkpoint.check_replaceable()?;
         if !self.resume {
             // A later --resume must not take the checkpoint of an earlier load for this one's.
-            progress.remove()?;
+            checkpoint.remove()?;
         }
-        let start = progress.read()?;
-        Ok((Some(progress), start))
+        let start = checkpoint.read()?;
+        Ok((Some(checkpoint), start))
     }
 }
 
-fn mismatch(checkpoint: Place) -> Error {
+fn mismatch(checkpoint: Position) -> Error {
     let message = "the checkpoint does not match the file or the flags; load it without --resume";
     Error::new(Kind::InvalidArgument, message).with("offset", checkpoint.offset)
 }
@@ -196,11 +195,11 @@ fn mismatch(checkpoint: Place) -> Error {
 struct Batch {
     records: Vec<Record>,
     bytes: usize,
-    end: Place,
+    end: Position,
 }
 
 impl Batch {
-    fn add(&mut self, record: Record, end: Place) {
+    fn add(&mut self, record: Record, end: Position) {
         self.bytes += record.key.len() + record.value.len();
         self.records.push(record);
         self.end = end;
@@ -219,10 +218,10 @@ struct Loader<'a> {
     has_seen_jobs: bool,
     batch: Batch,
     batch_records: usize,
-    progress: Option<Progress>,
-    start: Place,
+    checkpoint: Option<Checkpoint>,
+    start: Position,
     /// The end of the last record parsed, which may be before `start`.
-    parsed: Place,
+    parsed: Position,
     write_failed: bool,
     bar: &'a ProgressBar,
 }
@@ -235,7 +234,7 @@ impl Loader<'_> {
             self.batches.send(records, end)?;
         }
         let acknowledged = self.batches.acknowledged();
-        self.progress.as_mut().map_or(Ok(()), |progress| progress.note(acknowledged))
+        self.checkpoint.as_mut().map_or(Ok(()), |checkpoint| checkpoint.save_if_due(acknowledged))
     }
 
     /// Declares the rule for queues before the first job is written: that needs an empty prefix.
@@ -280,12 +279,12 @@ impl Receiver for Loader<'_> {
     }
 
     fn warning(&mut self, message: String) {
-        self.bar.suspend(|| report::say(&format!("warning: {message}")));
+        self.bar.suspend(|| report::warn(&message));
     }
 }
 
 impl Loaded {
-    fn draw(&self) -> String {
+    fn render(&self) -> String {
         match self.before {
             0 => format!("loaded {}\n", self.loaded),
             before => format!("loaded {}, after {before} before\n", self.loaded),
@@ -295,26 +294,16 @@ impl Loaded {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        load: Load,
-    }
-
-    fn load(line: &[&str]) -> Result<Load, clap::Error> {
-        Line::try_parse_from([&["load"], line].concat()).map(|line| line.load)
-    }
+    use crate::args::parse_flags;
 
     #[test]
-    fn a_batch_is_full_after_so_many_records_or_so_many_bytes() {
+    fn a_batch_is_limited_by_records_and_bytes() {
         let mut batch = Batch::default();
-        let mut add = |value: usize, most| {
-            batch.add(Record::new("k", vec![0; value]), Place::default());
-            batch.is_full(most)
+        let mut add = |value: usize, limit| {
+            batch.add(Record::new("k", vec![0; value]), Position::default());
+            batch.is_full(limit)
         };
         assert_eq!(
             [add(1, 2), add(1, 2), add(1, 9), add(BATCH_BYTES, 9)],
@@ -323,25 +312,25 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_progress_counts_only_if_it_is_asked_for() {
+    fn a_checkpoint_is_used_only_with_resume() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let path = path.to_str().unwrap();
         fs::write(path, "a\t1\nb\t2\n").unwrap();
-        let place = Place::default().after(&Record::new("a", "1"), 4);
-        Progress::of(Path::new(path)).save(place).unwrap();
-        let start = |line: &[&str]| load(line).unwrap().checkpoint().unwrap().1;
-        assert_eq!(start(&["--resume", path]), place);
-        assert_eq!(start(&[path]), Place::default());
-        assert_eq!(start(&["--resume", path]), Place::default(), "it was forgotten");
+        let position = Position::default().after(&Record::new("a", "1"), 4);
+        Checkpoint::for_input(Path::new(path)).save(position).unwrap();
+        let start = |line: &[&str]| parse_flags::<Load>(line).unwrap().checkpoint().unwrap().1;
+        assert_eq!(start(&["--resume", path]), position);
+        assert_eq!(start(&[path]), Position::default());
+        assert_eq!(start(&["--resume", path]), Position::default(), "stale checkpoint");
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn the_error_names_an_unreadable_input() {
         let dir = tempfile::tempdir().unwrap();
         for path in [dir.path().join("absent"), dir.path().to_owned()] {
             let path = path.to_str().unwrap();
-            let error = load(&[path]).unwrap().open().err().unwrap();
+            let error = parse_flags::<Load>(&[path]).unwrap().open().err().unwrap();
             assert_eq!(error.kind(), Kind::InvalidArgument);
             assert!(error.message().contains(path), "{error}");
         }
@@ -349,19 +338,20 @@ mod tests {
 
     #[test]
     fn only_a_file_can_be_resumed() {
-        for gone in ["-", "/nowhere/to/be/found"] {
-            let error = load(&["--resume", gone]).unwrap().checkpoint().err().unwrap();
+        for path in ["-", "/nowhere/to/be/found"] {
+            let error =
+                parse_flags::<Load>(&["--resume", path]).unwrap().checkpoint().err().unwrap();
             assert_eq!(error.kind(), Kind::InvalidArgument);
-            assert!(error.message().contains(gone), "{error}");
+            assert!(error.message().contains(path), "{error}");
         }
         for bad in [&["f", "--batch=0"][..], &["f", "--batch=10001"], &["f", "--format=xml"], &[]] {
-            assert!(load(bad).is_err(), "{bad:?}");
+            assert!(parse_flags::<Load>(bad).is_err(), "{bad:?}");
         }
     }
 
     #[test]
-    fn what_was_loaded_before_is_told_apart() {
-        assert_eq!(Loaded { loaded: 7, before: 0 }.draw(), "loaded 7\n");
-        assert_eq!(Loaded { loaded: 7, before: 3 }.draw(), "loaded 7, after 3 before\n");
+    fn the_summary_counts_earlier_runs_separately() {
+        assert_eq!(Loaded { loaded: 7, before: 0 }.render(), "loaded 7\n");
+        assert_eq!(Loaded { loaded: 7, before: 3 }.render(), "loaded 7, after 3 before\n");
     }
 }

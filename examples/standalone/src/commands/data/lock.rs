@@ -53,7 +53,7 @@ impl Lock {
         let status = self.supervise(&lock, &events);
         let renewed = !lock.is_lost();
         let held = lock.release().wait().unwrap_or_else(|error| {
-            report::say(&format!("warning: the lock was not released and will expire: {error}"));
+            report::warn(&format!("the lock was not released and will expire: {error}"));
             renewed
         });
         status.filter(|_| held).ok_or_else(|| {

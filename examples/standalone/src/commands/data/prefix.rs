@@ -10,11 +10,11 @@ use kvcore::api::{CallOptions, Client, Kind, Result};
 
 use super::kv::bytes;
 use crate::args::confirm::Confirm;
-use crate::args::consistency::Freshness;
+use crate::args::consistency::ReadFlags;
 use crate::args::endpoints::Target;
 use crate::output::{findings, report};
 
-/// How long the question of `delete-prefix` waits for the number of keys.
+/// How long the prompt of `delete-prefix` waits for the number of keys.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
@@ -25,7 +25,7 @@ pub struct Count {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    freshness: Freshness,
+    freshness: ReadFlags,
     #[command(flatten)]
     target: Target,
 }
@@ -36,8 +36,7 @@ impl Count {
         let (consistency, prefer) = (self.freshness.consistency(), self.freshness.prefer());
         let options = CallOptions { consistency, prefer, ..CallOptions::default() };
         let count = client.count(bytes(self.prefix.unwrap_or_default()), options).wait()?;
-        report::print_number("count", count, self.json)?;
-        Ok(ExitCode::SUCCESS)
+        report::print_number("count", count, self.json)
     }
 }
 
@@ -82,13 +81,12 @@ impl DeletePrefix {
                 Kind::InvalidArgument if needs_flag => error.with("flag", "--allow-all"),
                 _ => error,
             })?;
-        report::print_number("deleted", deleted, self.json)?;
-        Ok(ExitCode::SUCCESS)
+        report::print_number("deleted", deleted, self.json)
     }
 
     fn effect(&self, client: &Client) -> String {
         let mut effect = format!("deletes {}", findings::keys_with(self.prefix.as_bytes()));
-        if self.confirm.asks() {
+        if self.confirm.will_prompt() {
             let counting = client.count(bytes(self.prefix.clone()), CallOptions::default());
             // A rate quota may refuse the count, but never the delete.
             effect += &match counting.wait_for(COUNT_TIMEOUT) {

@@ -14,7 +14,7 @@ use super::ttl;
 use crate::args::endpoints::Target;
 use crate::bulk::sink::Sink;
 use crate::codec::{self, Format};
-use crate::output::{backup, report, table};
+use crate::output::{backup, findings, report, table};
 
 #[derive(Subcommand)]
 pub enum Queue {
@@ -97,11 +97,9 @@ impl List {
             report::json(&Value::from_iter(objects))?
         } else {
             let rows = queues.map(|queue| {
-                let mut name = Vec::new();
-                codec::escape(&queue.name, &mut name);
                 let [ready, delayed, claimed, dead, age] =
                     fields(&queue.stats).map(|(_, number)| number.to_string());
-                [String::from_utf8_lossy(&name).into(), ready, delayed, claimed, dead, age]
+                [findings::key(&queue.name), ready, delayed, claimed, dead, age]
             });
             table::table(["QUEUE", "READY", "DELAYED", "CLAIMED", "DEAD", "OLDEST AGE"], rows)
         };
@@ -143,7 +141,7 @@ impl Stats {
 pub struct Dead {
     /// The name of the queue
     name: OsString,
-    /// The most jobs to print, 1 to 1000
+    /// Maximum number of jobs to print, 1 to 1000
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
     /// Append the columns TIME and ERROR of the last attempt. Either is empty if unknown, as the error is after a crash
@@ -205,7 +203,7 @@ impl Requeue {
         let ((client, options), name) = (self.target.connect()?, bytes(self.name));
         let Some(id) = self.id else {
             let count = client.requeue_dead_jobs(name, CallOptions::default()).wait()?;
-            return report::print_number("requeued", count, self.json).map(|()| 0);
+            return report::print_number("requeued", count, self.json).map(|_| 0);
         };
         let existed = client.requeue_job(name, id, options).wait()?;
         let text = if existed { "requeued" } else { "absent" };

@@ -15,7 +15,7 @@ use crate::args::seconds;
 use crate::bulk::sink::Sink;
 
 const BATCH_JOBS: usize = 1000;
-/// It also bounds a batch, apart from its first line.
+/// The size of the input buffer. It also bounds a batch, apart from its first line.
 const BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Args)]
@@ -71,7 +71,7 @@ impl Put {
             let ids = ids.wait().map_err(partial)?;
             added += ids.len();
             let line = |id| if self.json { json!({ "id": id }).to_string() } else { id };
-            // The remaining jobs are added even if nobody reads their ids.
+            // The remaining jobs are added even if stdout is closed.
             Sink::Stdout
                 .write(String::from_iter(ids.into_iter().map(|id| line(id) + "\n")).as_bytes())?;
             if is_last {

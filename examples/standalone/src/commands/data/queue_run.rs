@@ -52,7 +52,7 @@ impl Run {
     /// `NotFound` if no job was ready; `Conflict` if the claim may have been lost; those of claiming and acknowledging.
     pub fn run(self) -> Result<u8> {
         // A mistyped command must not use up the attempts of jobs.
-        if let Some(status) = supervisor::refusal(&self.command) {
+        if let Some(status) = supervisor::check_executable(&self.command) {
             return Ok(status);
         }
         let (client, _) = self.target.connect()?;
@@ -88,9 +88,9 @@ impl Run {
             (job.retry(self.retry_delay), false)
         };
         if let Err(error) = ending.wait() {
-            report::say(&format!("warning: the job was not returned to its queue: {error}"));
+            report::warn(&format!("the job was not returned to its queue: {error}"));
         } else if is_dead {
-            report::say(&format!("warning: job {} was moved to the dead-letter list", job.id()));
+            report::warn(&format!("job {} was moved to the dead-letter list", job.id()));
         }
         Ok(status)
     }

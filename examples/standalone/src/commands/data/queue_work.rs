@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 pub struct Work {
-    /// The names of 1 to 64 queues, which take turns
+    /// The names of 1 to 64 queues, served round-robin
     #[arg(value_name = "NAME", required = true)]
     names: Vec<OsString>,
     /// How many commands run at once, 1 to 4096
@@ -60,10 +60,10 @@ impl Work {
     /// Those of connecting, and those that stop a worker.
     pub fn run(self) -> Result<u8> {
         // A mistyped command must not use up the attempts of jobs.
-        if let Some(status) = supervisor::refusal(&self.command) {
+        if let Some(status) = supervisor::check_executable(&self.command) {
             return Ok(status);
         }
-        logging::begin_queued("off,distkv::usage=warn,distkv::queue=info", LogFormat::Text)?;
+        logging::init_queued("off,distkv::usage=warn,distkv::queue=info", LogFormat::Text)?;
         let (client, _) = self.target.connect()?;
         // The terminal's signals do not reach the commands. `nohup` ignores SIGHUP.
         let others = [SIGHUP, SIGQUIT].into_iter().filter(|signal| !child::is_ignored(*signal));
@@ -100,7 +100,7 @@ impl Work {
                 }
             }
             for (pid, status) in child::exited() {
-                running.iter_mut().for_each(|it| it.session.note_exit(pid, status));
+                running.iter_mut().for_each(|it| it.session.record_exit(pid, status));
             }
             running.retain_mut(|it| {
                 it.outcome(stopping).map(|outcome| worker.finish(&it.job, outcome)).is_none()
@@ -109,7 +109,7 @@ impl Work {
                 Some(Ok(Some(job))) => {
                     match self.start(&job, events) {
                         Ok(started) => running.push(started),
-                        Err(cause) if is_fault_of_program(&cause) => {
+                        Err(cause) if is_unrunnable(&cause) => {
                             exit_status = supervisor::cannot_run(
                                 &self.command.first().cloned().unwrap_or_default(),
                                 cause,
@@ -141,7 +141,7 @@ impl Work {
 }
 
 /// Whether every job would fail in this way, as with a script whose interpreter is missing.
-fn is_fault_of_program(cause: &io::Error) -> bool {
+fn is_unrunnable(cause: &io::Error) -> bool {
     matches!(Errno::from_io_error(cause), Some(Errno::NOENT | Errno::ACCESS | Errno::NOEXEC))
 }
 
@@ -154,7 +154,7 @@ struct Running {
 }
 
 impl Running {
-    /// The outcome, once the command has ended. Terminates a command whose job is lost, and what a failed one has left.
+    /// The outcome, once the command has ended. Terminates a command whose job is lost, and the leftover processes of a failed one.
     fn outcome(&mut self, stopping: bool) -> Option<JobOutcome> {
         let outcome = match self.session.status() {
             // The worker has chosen the outcome itself.
@@ -171,18 +171,13 @@ impl Running {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
+    use crate::args::parse_flags;
 
     #[test]
     fn the_defaults_are_those_of_the_core() {
-        #[derive(Parser)]
-        struct Line {
-            #[command(flatten)]
-            work: Work,
-        }
-        let options = Line::parse_from(["work", "mail", "--", "true"]).work.options();
+        let options = parse_flags::<Work>(&["mail", "--", "true"]).unwrap().options();
         assert_eq!(format!("{options:?}"), format!("{:?}", WorkerOptions::default()));
     }
 }

@@ -1,13 +1,13 @@
 //! `distkv scan`: streams a key range in key order.
 
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{Bytes, Result, ScanOptions};
+use kvcore::api::{Result, ScanOptions};
 
-use crate::args::consistency::Freshness;
+use super::kv::bytes;
+use crate::args::consistency::ReadFlags;
 use crate::args::endpoints::Target;
 use crate::bulk::sink::Sink;
 use crate::codec::Format;
@@ -36,13 +36,13 @@ pub struct Scan {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    freshness: Freshness,
+    freshness: ReadFlags,
     #[command(flatten)]
     target: Target,
 }
 
 impl Scan {
-    /// Prints as it reads, so that it takes no more memory for a large range than for a small one.
+    /// Streams the pairs, so memory use does not depend on the size of the range.
     ///
     /// # Errors
     /// Those of [`kvcore::api::Scan::next`].
@@ -67,7 +67,6 @@ impl Scan {
     }
 
     fn options(self) -> ScanOptions {
-        let bytes = |key: OsString| Bytes::from(key.into_vec());
         ScanOptions {
             prefix: self.prefix.map(bytes),
             start: self.start.map(bytes),
@@ -84,20 +83,13 @@ impl Scan {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use kvcore::api::{Consistency, Prefer};
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        scan: Scan,
-    }
+    use crate::args::parse_flags;
 
     fn options(line: &[&str]) -> Result<ScanOptions, clap::Error> {
-        let line = Line::try_parse_from([&["scan"], line].concat());
-        line.map(|line| line.scan.options())
+        parse_flags(line).map(Scan::options)
     }
 
     #[test]

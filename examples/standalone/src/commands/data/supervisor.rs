@@ -27,7 +27,7 @@ pub fn command(words: &[OsString]) -> Command {
 }
 
 /// Reports a program that is missing or not executable, and returns the exit status for that.
-pub fn refusal(words: &[OsString]) -> Option<u8> {
+pub fn check_executable(words: &[OsString]) -> Option<u8> {
     let program = words.first()?;
     let Err(which::Error::CannotFindBinaryPath) = which::which(program) else { return None };
     let exists = program.as_encoded_bytes().contains(&b'/') && Path::new(program).exists();
@@ -40,7 +40,7 @@ pub fn cannot_run(program: &OsStr, cause: io::Error) -> u8 {
     let error = Error::new(Kind::InvalidArgument, "cannot run the command")
         .with("program", program.display())
         .because(cause);
-    report::say(&format!("error: {}: {error}", error.kind()));
+    report::eprint_line(&format!("error: {}: {error}", error.kind()));
     status
 }
 
@@ -79,14 +79,14 @@ impl Events {
         self.receiver.recv().ok().flatten().inspect(|_| self.signalled.set(true))
     }
 
-    /// Blocks until something happens or the time is over, and returns the signals that have arrived.
+    /// Blocks until an event or the timeout, and returns the signals that have arrived.
     pub fn signals_within(&self, timeout: Duration) -> impl Iterator<Item = Received> {
         let events =
             self.receiver.recv_timeout(timeout).into_iter().chain(self.receiver.try_iter());
         events.flatten().inspect(|_| self.signalled.set(true))
     }
 
-    /// Whether this process has been told to stop.
+    /// Whether this process has received a stop signal.
     pub fn was_signalled(&self) -> bool {
         self.signalled.get() || self.signals_within(Duration::ZERO).next().is_some()
     }

@@ -50,12 +50,11 @@ impl Ttl {
             Some((Some(remaining), _)) => format!("{}\n", seconds(remaining)),
             Some((None, _)) => "never\n".into(),
             None => {
-                report::say("absent");
+                report::eprint_line("absent");
                 return Ok(ExitCode::FAILURE);
             }
         };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 

@@ -44,7 +44,10 @@ impl Clients {
         let object = json!({ "connections": list.connections, "total": list.total });
         let code = findings::print(self.json, &list.coverage, object, &text)?;
         if !self.json && list.total > list.connections.len() as u64 {
-            report::say(&format!("There are {} connections; --limit shows more.", list.total));
+            report::eprint_line(&format!(
+                "There are {} connections; --limit shows more.",
+                list.total
+            ));
         }
         Ok(code)
     }

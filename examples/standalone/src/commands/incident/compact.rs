@@ -6,7 +6,7 @@ use clap::Args;
 use kvcore::api::{CallOptions, Client, Error, Kind, NodeId, Result};
 use serde_json::json;
 
-use crate::args::endpoints::{PERIOD, Target, retry};
+use crate::args::endpoints::{POLL_INTERVAL, Target, retry};
 use crate::args::node_name::NodeName;
 use crate::output::{findings, report, table};
 
@@ -25,7 +25,7 @@ impl Compact {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         let nodes = match &self.node {
-            Some(node) => vec![node.of(&client)?],
+            Some(node) => vec![node.resolve(&client)?],
             None => client
                 .members()
                 .wait()?
@@ -70,7 +70,7 @@ impl Compact {
 fn compact(client: &Client, node: NodeId) -> Result<(u64, u64)> {
     let mut status = client.compact(node, CallOptions::default()).wait()?;
     while status.running {
-        std::thread::sleep(PERIOD);
+        std::thread::sleep(POLL_INTERVAL);
         status = retry(|| client.compaction_status(node, CallOptions::default()).wait())?;
     }
     let cause =

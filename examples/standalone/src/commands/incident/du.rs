@@ -66,7 +66,7 @@ impl Du {
         let object = json!({ "prefixes": Vec::from_iter(prefixes), "other": usage.other, "total": usage.total, "estimated": usage.estimated });
         let code = findings::print(self.json, &usage.coverage, object, &text)?;
         if usage.estimated && !self.json {
-            report::say(
+            report::eprint_line(
                 "These figures are estimates. A longer prefix with fewer keys gives exact ones.",
             );
         }

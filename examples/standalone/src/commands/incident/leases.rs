@@ -12,7 +12,7 @@ use crate::args::rows::Rows;
 use crate::codec;
 use crate::output::{findings, report, table};
 
-/// The leases of one call.
+/// The maximum number of leases per call.
 const BATCH: u32 = 256;
 
 #[derive(Args)]
@@ -55,7 +55,7 @@ impl Leases {
         let object = json!({ "leases": Vec::from_iter(leases), "total": list.total });
         let code = findings::print(self.json, &list.coverage, object, &text)?;
         if !self.json && list.total > list.leases.len() as u64 {
-            report::say(&format!("There are {} leases; --limit shows more.", list.total));
+            report::eprint_line(&format!("There are {} leases; --limit shows more.", list.total));
         }
         Ok(code)
     }

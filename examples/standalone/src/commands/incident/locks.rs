@@ -69,7 +69,7 @@ impl Locks {
             &text,
         )?;
         if list.more && !self.json {
-            report::say("There are more; give a prefix, or raise --limit.");
+            report::eprint_line("There are more; give a prefix, or raise --limit.");
         }
         Ok(code)
     }
@@ -109,12 +109,12 @@ impl BreakLock {
             Some(token) => token,
             None => {
                 let free =
-                    || Error::new(Kind::NotFound, "nobody holds the lock; see `distkv locks`");
+                    || Error::new(Kind::NotFound, "the lock is not held; see `distkv locks`");
                 let held = client.get(fence(0).key, options.clone()).wait()?.ok_or_else(free)?;
                 // A token that is given can only match the holder that the user has seen.
                 self.confirm.ask_or_warn(Some(&client), || {
                     Ok(format!(
-                        "takes \"{}\" from its current holder (token {}), which may go on working beside the next one",
+                        "takes \"{}\" from its current holder (token {}), which may keep running alongside the next one",
                         findings::key(&name),
                         held.revision
                     ))
@@ -129,8 +129,6 @@ impl BreakLock {
             );
             return Err(error.with("token", token));
         }
-        let text =
-            if self.json { report::json(&json!({ "token": token }))? } else { "broken\n".into() };
-        report::print(text.as_bytes()).map(|()| ExitCode::SUCCESS)
+        report::print_json_or(self.json, &json!({ "token": token }), "broken\n")
     }
 }

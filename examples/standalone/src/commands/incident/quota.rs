@@ -102,7 +102,7 @@ impl Quota {
                 if json { as_json(&list)? } else { as_table(&list) }
             }
         };
-        report::print(text.as_bytes()).map(|()| ExitCode::SUCCESS)
+        report::print_result(&text)
     }
 }
 

@@ -120,10 +120,10 @@ impl Restore {
         options.drop_tokens = self.drop_tokens;
         let info = match self.data_dir {
             Some(dir) => {
-                logging::begin("off,distkv::usage=warn")?;
+                logging::init("off,distkv::usage=warn")?;
                 let source = source(&self.src)?;
                 let info = complete(|| api::restore(source, dir, options), &bar)?;
-                report::say(
+                report::eprint_line(
                     "Restored this backup. Start a node on the directory to create the new cluster, then let the others join it.",
                 );
                 info
@@ -134,7 +134,7 @@ impl Restore {
                     Kind::Cancelled => Error::new(Kind::Cancelled, "the restore was interrupted; the cluster may refuse reads and writes until it is run again"),
                     _ => error,
                 })?;
-                report::say("Restored this backup into the running cluster.");
+                report::eprint_line("Restored this backup into the running cluster.");
                 info
             }
         };
@@ -156,14 +156,14 @@ impl Restore {
             if self.json { report::json(&counts)? } else { backup::restored_prefix(&counts) };
         report::print(text.as_bytes())?;
         if counts.skipped > 0 {
-            report::say(
+            report::eprint_line(
                 "The keys of queues were skipped, because finished jobs would run again. To restore one queue, use --prefix _queues/NAME/",
             );
         }
         if counts == Default::default() {
-            report::say("The backup has no key with this prefix.");
+            report::eprint_line("The backup has no key with this prefix.");
         } else if self.dry_run {
-            report::say("This was a dry run: nothing was written.");
+            report::eprint_line("This was a dry run: nothing was written.");
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -182,11 +182,11 @@ impl Restore {
                 backup::time(origin.created_ms),
                 if self.overwrite { "OVERWRITES" } else { "keeps" }
             );
-            if self.confirm.asks() {
+            if self.confirm.will_prompt() {
                 let mut options = PrefixRestoreOptions::default();
                 let (bar, progress) = progress_bar::reported("counting")?;
                 (options.dry_run, options.progress) = (true, Some(progress));
-                // Without `complete`, whose signal handlers would outlast it and disable Ctrl-C at the question.
+                // Without `complete`, whose signal handlers would outlast it and disable Ctrl-C at the prompt.
                 let counts =
                     client.restore_prefix(self.src.clone(), prefix.clone(), options).wait();
                 bar.finish_and_clear();
@@ -217,7 +217,7 @@ fn is_queue(prefix: &[u8]) -> bool {
     name.is_some_and(|name| !name.is_empty() && !name.contains(&b'/'))
 }
 
-/// Asks before a backup replaces an earlier one. The core refuses those that are not `replaceable`, and other files.
+/// Prompts before a backup replaces an earlier one. The core refuses those that are not `replaceable`, and other files.
 pub fn confirm_replacement(
     confirm: &Confirm,
     client: Option<&Client>,
@@ -229,7 +229,7 @@ pub fn confirm_replacement(
     }
     let effect = |what: String| Ok(format!("replaces {}, {what}", file.display()));
     match api::backup_origin(file) {
-        Ok(old) if confirm.asks() && replaceable(&old)? => confirm
+        Ok(old) if confirm.will_prompt() && replaceable(&old)? => confirm
             .ask(client, || effect(format!("the backup of {}", backup::time(old.created_ms)))),
         Err(error) if error.kind() != Kind::InvalidArgument => confirm.ask_or_warn(client, || {
             effect("a backup that is corrupt or has a newer format".into())
@@ -245,7 +245,7 @@ pub fn verify(path: &Path, json: bool) -> Result<ExitCode> {
     let verified = api::verify_backup(source(path)?, Some(progress)).wait();
     bar.finish_and_clear();
     let info = verified?;
-    report::say("The backup is complete and intact.");
+    report::eprint_line("The backup is complete and intact.");
     summarize(&info, json, false)
 }
 
@@ -302,5 +302,5 @@ fn complete<T: Send + 'static>(start: impl FnOnce() -> Op<T>, bar: &ProgressBar)
 /// Prints a backup's summary; to stderr if the backup itself went to stdout.
 fn summarize(info: &BackupInfo, json: bool, on_stdout: bool) -> Result<ExitCode> {
     let text = if json { report::json(info)? } else { backup::summary(info) };
-    report::print_beside(&text, on_stdout).map(|()| ExitCode::SUCCESS)
+    report::print_summary(&text, on_stdout).map(|()| ExitCode::SUCCESS)
 }

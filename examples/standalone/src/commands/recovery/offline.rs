@@ -23,12 +23,9 @@ pub struct Inspect {
 
 impl Inspect {
     pub fn run(self) -> Result<ExitCode> {
-        logging::begin("off")?;
+        logging::init("off")?;
         let inspection = api::inspect(&self.dir, false)?;
-        let text =
-            if self.json { report::json(&inspection)? } else { report::inspection(&inspection) };
-        report::print(text.as_bytes())?;
-        Ok(ExitCode::SUCCESS)
+        report::print_json_or(self.json, &inspection, &report::inspection(&inspection))
     }
 }
 
@@ -44,7 +41,7 @@ pub struct Verify {
 
 impl Verify {
     pub fn run(self) -> Result<ExitCode> {
-        logging::begin("off")?;
+        logging::init("off")?;
         if backup::is_stream(&self.dir) || self.dir.exists() && !self.dir.is_dir() {
             return backup::verify(&self.dir, self.json);
         }
@@ -56,12 +53,12 @@ impl Verify {
         let inspection = api::inspect(&self.dir, true)?;
         let text = if self.json { report::json(&inspection)? } else { verdict(&inspection) };
         report::print(text.as_bytes())?;
-        let sound = inspection.findings.is_empty();
-        Ok(if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        let intact = inspection.findings.is_empty();
+        Ok(if intact { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
 
-/// What was read, then what is wrong, then whether all is well.
+/// Renders the totals, the problems found, and a last line with the verdict.
 fn verdict(inspection: &Inspection) -> String {
     let sum = |part: fn(&api::StoredReplica) -> u64| -> u64 {
         inspection.replicas.iter().map(part).sum()
@@ -78,11 +75,11 @@ fn verdict(inspection: &Inspection) -> String {
     for interrupted in &inspection.interrupted {
         text.push_str(&format!("to be installed at the next start: {interrupted}\n"));
     }
-    for damaged in &inspection.damaged {
-        text.push_str(&format!("known to be damaged, to be replaced: {damaged}\n"));
+    for corrupt in &inspection.damaged {
+        text.push_str(&format!("marked corrupt, awaiting replacement: {corrupt}\n"));
     }
     for finding in &inspection.findings {
-        text.push_str(&format!("damage: {finding}\n"));
+        text.push_str(&format!("corruption: {finding}\n"));
     }
     text.push_str(match inspection.findings.len() {
         0 => "sound\n",

@@ -20,7 +20,7 @@ pub struct Salvage {
     /// The backup file, or - for stdout. Without it, only the report is printed
     #[arg(long, value_name = "DEST", value_parser = path::parser())]
     out: Option<PathBuf>,
-    /// Write the backup even if the report says that data is MISSING or PARTIAL
+    /// Write the backup even if the report shows that data is MISSING or PARTIAL
     #[arg(long)]
     allow_missing: bool,
     /// Print one JSON object at the end: report, and backup (null without --out)
@@ -32,12 +32,12 @@ pub struct Salvage {
 
 impl Salvage {
     pub fn run(self) -> Result<ExitCode> {
-        logging::begin("off")?;
+        logging::init("off")?;
         let destination = self.out.as_deref().map(destination).transpose()?;
         let on_stdout = self.out.as_deref().is_some_and(is_stream);
         let salvage = api::salvage(&self.dirs)?;
         if !self.json {
-            report::print_beside(&backup::salvage(salvage.report()), on_stdout)?;
+            report::print_summary(&backup::salvage(salvage.report()), on_stdout)?;
         }
         let lost = |group: &api::SalvagedGroup| {
             matches!(group.survival, Survival::Missing | Survival::Partial)
@@ -63,6 +63,6 @@ impl Salvage {
             (false, Some(info)) => format!("\n{}", backup::summary(info)),
             (false, None) => "\nnothing was written; add --out DEST to make a backup\n".into(),
         };
-        report::print_beside(&text, on_stdout).map(|()| ExitCode::SUCCESS)
+        report::print_summary(&text, on_stdout).map(|()| ExitCode::SUCCESS)
     }
 }

@@ -4,8 +4,6 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Subcommand;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kvcore::api::{
@@ -15,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
+use crate::codec;
 use crate::output::{findings, report, table};
 
 #[derive(Subcommand)]
@@ -158,8 +157,12 @@ impl User {
                 let change = AccessChange::RevokeRole { user: name, role };
                 apply_confirmed(&target, &confirm, effect, change, "revoked\n")
             }
-            User::List { json: true, target } => print(&report::json(&list(&target)?.users)?),
-            User::List { json: false, target } => print(&user_table(&list(&target)?.users)),
+            User::List { json: true, target } => {
+                report::print_result(&report::json(&list(&target)?.users)?)
+            }
+            User::List { json: false, target } => {
+                report::print_result(&user_table(&list(&target)?.users))
+            }
         }
     }
 }
@@ -202,9 +205,11 @@ impl Role {
             }
             Role::List { json: true, target } => {
                 let roles: Vec<_> = list(&target)?.roles.iter().map(role_json).collect();
-                print(&report::json(&roles)?)
+                report::print_result(&report::json(&roles)?)
             }
-            Role::List { json: false, target } => print(&role_table(&list(&target)?.roles)),
+            Role::List { json: false, target } => {
+                report::print_result(&role_table(&list(&target)?.roles))
+            }
         }
     }
 }
@@ -215,7 +220,7 @@ impl Token {
             Token::Create { user, target } => {
                 let (client, options) = target.connect()?;
                 let token = client.create_token(&user, options).wait()?;
-                print(&format!("{token}\n"))
+                report::print_result(&format!("{token}\n"))
             }
             Token::Revoke { id, target } => {
                 apply(&target, AccessChange::RevokeToken { id }, "revoked\n")
@@ -239,13 +244,13 @@ fn add_user(target: &Target, user: &str, roles: Vec<String>) -> Result<ExitCode>
                 .because(cause)
         })?;
     }
-    print("added\n")
+    report::print_result("added\n")
 }
 
 fn apply(target: &Target, change: AccessChange, confirmation: &str) -> Result<ExitCode> {
     let (client, options) = target.connect()?;
     client.change_access(change, options).wait()?;
-    print(confirmation)
+    report::print_result(confirmation)
 }
 
 fn apply_confirmed(
@@ -258,16 +263,12 @@ fn apply_confirmed(
     let (client, options) = target.connect()?;
     confirm.ask_or_warn(Some(&client), || Ok(effect))?;
     client.change_access(change, options).wait()?;
-    print(result)
+    report::print_result(result)
 }
 
 fn list(target: &Target) -> Result<AccessList> {
     let (client, options) = target.connect()?;
     client.access_list(options).wait()
-}
-
-fn print(text: &str) -> Result<ExitCode> {
-    report::print(text.as_bytes()).map(|()| ExitCode::SUCCESS)
 }
 
 fn user_table(users: &[UserInfo]) -> String {
@@ -300,10 +301,5 @@ fn role_json(role: &RoleInfo) -> Value {
 }
 
 fn grant_json(grant: &Grant) -> Value {
-    match std::str::from_utf8(&grant.prefix) {
-        Ok(text) => json!({ "permission": grant.permission, "prefix": text }),
-        Err(_) => {
-            json!({ "permission": grant.permission, "prefix_base64": BASE64.encode(&grant.prefix) })
-        }
-    }
+    codec::with_bytes(json!({ "permission": grant.permission }), "prefix", &grant.prefix)
 }

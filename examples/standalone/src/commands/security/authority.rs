@@ -7,7 +7,8 @@ use rcgen::{CertificateParams, Issuer, KeyPair};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::pem::Pem;
 
-use super::pem_files::{self, CA_CERT, CA_KEY, invalid};
+use super::pem_files::{self, CA_CERT, CA_KEY};
+use crate::errors::bad_file;
 use crate::output::report;
 
 const MALFORMED: &str = "the file must hold only complete PEM certificates";
@@ -43,7 +44,7 @@ impl Authority {
         let (bundle_file, key_file) = (dir.join(CA_CERT), dir.join(CA_KEY));
         let bundle = pem_files::read(&bundle_file)?;
         if bundle.contains("PRIVATE KEY") {
-            return Err(invalid(
+            return Err(bad_file(
                 &bundle_file,
                 "the CA bundle is copied to every node and client; remove the private key from it",
             ));
@@ -55,7 +56,7 @@ impl Authority {
                 block.label.ends_with("PRIVATE KEY") && !block.label.contains("ENCRYPTED")
             })
             .ok_or_else(|| {
-                invalid(
+                bad_file(
                     &key_file,
                     "the file holds no unencrypted PEM private key; convert it with `openssl pkey`",
                 )
@@ -65,7 +66,7 @@ impl Authority {
 
     /// Issues a PEM certificate for `subject_key`, under the certificate in the bundle that matches the CA's key.
     pub fn sign(&self, mut params: CertificateParams, subject_key: &KeyPair) -> Result<Signed> {
-        let refused = |problem: &str| invalid(&self.bundle_file, problem);
+        let refused = |problem: &str| bad_file(&self.bundle_file, problem);
         let (block, key) = self.signer()?;
         let (der, ca) =
             (block.contents.as_slice(), block.parse_x509().map_err(|_| refused(MALFORMED))?);
@@ -81,10 +82,7 @@ impl Authority {
         }
         let expiry = ca.validity().not_after.to_datetime();
         if params.not_after > expiry {
-            report::say(&format!(
-                "warning: the certificate expires with its CA, on {}",
-                expiry.date()
-            ));
+            report::warn(&format!("the certificate expires with its CA, on {}", expiry.date()));
             params.not_after = expiry;
         }
         let certificate = Issuer::from_ca_cert_der(&der.into(), key)
@@ -103,7 +101,7 @@ impl Authority {
 
     /// The certificate in the bundle that matches the CA's key, and that key.
     pub fn signer(&self) -> Result<(Pem, KeyPair)> {
-        let refused = |problem: &str| invalid(&self.bundle_file, problem);
+        let refused = |problem: &str| bad_file(&self.bundle_file, problem);
         let malformed = || refused(MALFORMED);
         let blocks: Option<Vec<Pem>> =
             Pem::iter_from_buffer(self.bundle.as_bytes()).map(|block| block.ok()).collect();

@@ -14,6 +14,7 @@ use super::authority::Authority;
 use super::pem_files::{self, CA_CERT, CA_KEY, CERT, CRL, KEY};
 use crate::args::confirm::Confirm;
 use crate::args::path;
+use crate::errors::bad_file;
 use crate::output::report;
 
 /// Certificates are backdated, so that a host whose clock is behind accepts them.
@@ -121,7 +122,7 @@ impl Issue {
             bundle = pem_files::read(&path)?;
             if !certificate.is_trusted_by(&bundle) {
                 let problem = "the file lacks the signing CA; check --ca, or add the new CA to the file first";
-                return Err(pem_files::invalid(&path, problem));
+                return Err(bad_file(&path, problem));
             }
         }
         let mut files =

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use kvcore::api::{Error, Kind, Result};
 
+use crate::errors::bad_file;
+
 pub const CA_CERT: &str = "ca.crt";
 pub const CA_KEY: &str = "ca.key";
 pub const CRL: &str = "ca.crl";
@@ -14,11 +16,6 @@ pub const CERT: &str = "tls.crt";
 pub const KEY: &str = "tls.key";
 
 const MAX_BYTES: u64 = 1 << 20;
-
-/// An error about a file.
-pub fn invalid(path: &Path, problem: &str) -> Error {
-    Error::new(Kind::InvalidArgument, problem).with("file", path.display())
-}
 
 /// Reads a file of a CA.
 pub fn read(path: &Path) -> Result<String> {
@@ -29,24 +26,24 @@ pub fn read(path: &Path) -> Result<String> {
         });
     let problem =
         "cannot read the CA; --ca needs ca.crt and ca.key in PEM, as made by `distkv certs ca`";
-    let text = text.map_err(|cause| invalid(path, problem).because(cause))?;
+    let text = text.map_err(|cause| bad_file(path, problem).because(cause))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// Writes files, given by name and contents. All are written in full before the first one gets its name.
 pub fn write(dir: &Path, files: &[(&str, String)], force: bool) -> Result<()> {
     if dir.join(CA_KEY).symlink_metadata().is_ok() {
-        return Err(invalid(
+        return Err(bad_file(
             &dir.join(CA_KEY),
             "the directory holds a CA, which is never overwritten; choose another directory",
         ));
     }
     for path in files.iter().map(|(name, _)| dir.join(name)) {
         if path.is_dir() {
-            return Err(invalid(&path, "a directory has the file's name; move it"));
+            return Err(bad_file(&path, "a directory has the file's name; move it"));
         }
         if !force && path.symlink_metadata().is_ok() {
-            return Err(invalid(&path, "the file exists; use --force to replace it"));
+            return Err(bad_file(&path, "the file exists; use --force to replace it"));
         }
     }
     install(dir, files, force).map_err(|cause| {

@@ -19,9 +19,10 @@ use x509_parser::pem::Pem;
 use x509_parser::revocation_list::CertificateRevocationList;
 
 use super::authority::Authority;
-use super::pem_files::{self, CA_CERT, CERT, CRL, invalid};
+use super::pem_files::{self, CA_CERT, CERT, CRL};
 use crate::args::confirm::Confirm;
 use crate::args::path;
+use crate::errors::bad_file;
 use crate::output::report;
 
 #[derive(Args)]
@@ -45,11 +46,13 @@ impl Revoke {
         let is_first = !self.ca.join(CRL).exists();
         write_list(&self.ca, Some((&path, &self.confirm)))?;
         if is_first {
-            report::say(
+            report::eprint_line(
                 "This is a new list. If the CA had one before, copy that back from a node and revoke again.",
             );
         }
-        report::say("The revocation takes effect when this file is in every node's TLS directory.");
+        report::eprint_line(
+            "The revocation takes effect when this file is in every node's TLS directory.",
+        );
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -57,7 +60,7 @@ impl Revoke {
 /// Writes the next list of the CA in `dir`, with the `revoked` certificate added.
 pub fn write_list(dir: &Path, revoked: Option<(&Path, &Confirm)>) -> Result<ExitCode> {
     let (block, key) = Authority::read(dir)?.signer()?;
-    let unusable = || invalid(&dir.join(CA_CERT), "cannot sign a CRL with this CA; use openssl");
+    let unusable = || bad_file(&dir.join(CA_CERT), "cannot sign a CRL with this CA; use openssl");
     let ca = block.parse_x509().map_err(|_| unusable())?;
     let added = revoked.map(|(path, confirm)| serial(path, &ca, confirm)).transpose()?;
     // Concurrent revocations must not lose each other's entries.
@@ -67,7 +70,7 @@ pub fn write_list(dir: &Path, revoked: Option<(&Path, &Confirm)>) -> Result<Exit
         false => Lists::default(),
         true => Lists::read(&path, &ca).ok_or_else(|| {
             let problem = "the file must hold a PEM CRL of this CA; copy it from a node, or delete it if it is a former CA's";
-            invalid(&path, problem)
+            bad_file(&path, problem)
         })?,
     };
     if let Some(serial) = added {
@@ -94,21 +97,20 @@ pub fn write_list(dir: &Path, revoked: Option<(&Path, &Confirm)>) -> Result<Exit
     }
     let pem = list.pem().map_err(|cause| unusable().because(cause))?;
     pem_files::install(dir, &[(CRL, pem)], true)
-        .map_err(|cause| invalid(&path, "cannot write the CRL").because(cause))?;
+        .map_err(|cause| bad_file(&path, "cannot write the CRL").because(cause))?;
     if old.of_other_cas {
-        report::say("warning: the lists of other CAs were removed from the file");
+        report::warn("the lists of other CAs were removed from the file");
     }
-    report::print(format!("{}\n", path.display()).as_bytes())?;
-    Ok(ExitCode::SUCCESS)
+    report::print_result(&format!("{}\n", path.display()))
 }
 
 /// The serial number of a certificate that is to be revoked.
 fn serial(path: &Path, ca: &X509Certificate<'_>, confirm: &Confirm) -> Result<BigUint> {
     let blocks = blocks(path).unwrap_or_default();
     match blocks.iter().find_map(|block| block.parse_x509().ok()) {
-        None => Err(invalid(path, "cannot read a PEM certificate from the file")),
+        None => Err(bad_file(path, "cannot read a PEM certificate from the file")),
         Some(it) if it.public_key() == ca.public_key() => {
-            Err(invalid(path, "this is the CA itself; to stop trusting it, rotate the CA"))
+            Err(bad_file(path, "this is the CA itself; to stop trusting it, rotate the CA"))
         }
         Some(it) if it.verify_signature(Some(ca.public_key())).is_ok() => {
             if is_node_subject(&it) {
@@ -117,7 +119,7 @@ fn serial(path: &Path, ca: &X509Certificate<'_>, confirm: &Confirm) -> Result<Bi
             }
             Ok(it.serial.clone())
         }
-        Some(_) => Err(invalid(path, "another CA issued the certificate; check --ca")),
+        Some(_) => Err(bad_file(path, "another CA issued the certificate; check --ca")),
     }
 }
 

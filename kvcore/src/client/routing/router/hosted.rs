@@ -49,12 +49,12 @@ impl Handler for HostedNode {
         let Some(LocalNode { peer, runtime, .. }) = &*hosted else {
             return std::future::ready(stopped(Kind::Unavailable)).boxed();
         };
-        let _inside = runtime.enter();
-        let retried = |error: Error| match error.kind() {
+        let _entered = runtime.enter();
+        let make_retryable = |error: Error| match error.kind() {
             Kind::Closed => error.into_kind(Kind::Timeout),
             _ => error,
         };
-        let mut call = peer.call(request, timeout).map_err(retried).boxed();
+        let mut call = peer.call(request, timeout).map_err(make_retryable).boxed();
         if let Some(result) = (&mut call).now_or_never() {
             return std::future::ready(result).boxed();
         }
@@ -89,12 +89,12 @@ impl Router {
             host.dial();
             return None;
         };
-        self.0.picture.read().members.contains_key(&node).then_some(node)
+        self.0.table.read().members.contains_key(&node).then_some(node)
     }
 
     pub(in crate::client) fn holds(&self, node: NodeId, partition: PartitionId) -> bool {
-        let picture = self.0.picture.read();
-        picture.holders.get(usize::from(partition.0)).is_some_and(|nodes| nodes.contains(&node))
+        let table = self.0.table.read();
+        table.replicas.get(usize::from(partition.0)).is_some_and(|nodes| nodes.contains(&node))
     }
 
     /// The node in this process, if it leads the partition, holds it and any replica will do, or is to take a local read.
@@ -104,11 +104,11 @@ impl Router {
         freshness: Freshness,
     ) -> Option<&Peer> {
         let (hosted, peer) = self.0.hosted.get()?;
-        let (node, at, picture) = (hosted.id()?, usize::from(partition.0), self.0.picture.read());
-        let holds = || picture.holders.get(at).is_some_and(|nodes| nodes.contains(&node));
-        let serves = picture.leaders.get(at) == Some(&Some(node))
-            || (freshness.anywhere() || picture.members.len() == 1) && holds()
-            || self.is_local_read(freshness) && picture.members.contains_key(&node);
+        let (node, at, table) = (hosted.id()?, usize::from(partition.0), self.0.table.read());
+        let holds = || table.replicas.get(at).is_some_and(|nodes| nodes.contains(&node));
+        let serves = table.leaders.get(at) == Some(&Some(node))
+            || (freshness.anywhere() || table.members.len() == 1) && holds()
+            || self.is_local_read(freshness) && table.members.contains_key(&node);
         serves.then_some(peer)
     }
 }

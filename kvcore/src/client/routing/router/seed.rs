@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Picture, Router, follow_members};
+use super::{Router, RoutingTable, follow_members};
 use crate::rpc::Pool;
 use crate::types::{ClusterId, Result};
 
@@ -28,7 +28,7 @@ impl RouterSeed {
     pub(crate) fn start(&self, pool: &Pool) -> Result<Router> {
         // The original endpoints may all have been replaced since the parent connected.
         let parent = &self.router.0;
-        let members = parent.picture.try_read().map(|it| it.members.clone()).unwrap_or_default();
+        let members = parent.table.try_read().map(|it| it.members.clone()).unwrap_or_default();
         let endpoints = parent.endpoints.try_read().as_deref().unwrap_or(&self.endpoints).clone();
         for (node, address) in &members {
             pool.set_address(*node, address);
@@ -36,8 +36,8 @@ impl RouterSeed {
         pool.time().inherit(parent.pool.time());
         let router = Router::new(pool.clone(), endpoints);
         router.0.layout.set_roots(self.roots);
-        *router.0.picture.write() =
-            Picture { cluster: self.cluster, members, ..Picture::default() };
+        *router.0.table.write() =
+            RoutingTable { cluster: self.cluster, members, ..RoutingTable::default() };
         pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
         router.refresh();
         Ok(router)

@@ -1,4 +1,4 @@
-//! Takes a cut: a view of every partition, all of the same instant. Nothing is logged, so nothing outlasts a failure.
+//! Takes a consistent cut: views of all partitions at one instant. Nothing is logged, so a failure leaves no state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::views::{self, LONGEST_PAUSE, malformed};
+use super::views::{self, MAX_PAUSE, malformed};
 use crate::backup::Header;
 use crate::node::admin::access;
 use crate::node::context::{ClusterView, KvService};
 use crate::node::host::Host;
 use crate::node::pinned_views::PinnedViews;
-use crate::node::service::transactions::participant;
+use crate::node::service::kv;
 use crate::partition::{Summary, commits};
 use crate::rpc::convert;
 use crate::rpc::message::{self, BackupReply, backup::Step, execute};
 use crate::types::{Error, Kind, Result};
 
-/// Partitions whose leaders are looked up at once.
-const AT_ONCE: usize = 64;
-/// The timeout of each step, besides the pause.
+/// Concurrent leader lookups.
+const MAX_CONCURRENCY: usize = 64;
+/// The timeout of each step, excluding the write pause.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cut in progress.
@@ -34,7 +34,7 @@ struct Cut<'a> {
     timeout: Duration,
 }
 
-/// Makes one attempt. A failure after writes may have been paused is a `Conflict`, so that the client waits before the next.
+/// Makes one attempt. Once writes may have been paused, a failure is a `Conflict`, so that the client backs off.
 pub(super) async fn take(
     service: &KvService,
     backups: &PinnedViews,
@@ -46,18 +46,18 @@ pub(super) async fn take(
     let state = service.cluster.state();
     if !keeps_rules && !state.key_groups.rules.is_empty() {
         let message = "the cluster has key groups or queues, which this client would leave out of the backup; upgrade the client";
-        return Err(Error::new(Kind::InvalidArgument, message));
+        return Err(Error::invalid_argument(message));
     }
     // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
     let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
     let holders: Vec<u64> = stream::iter(partitions.clone())
         .map(|partition| leader(service, partition, timeout))
-        .buffered(AT_ONCE)
+        .buffered(MAX_CONCURRENCY)
         .try_collect()
         .await?;
-    let pause = Duration::from_millis(pause_ms.into()).min(LONGEST_PAUSE);
+    let pause = Duration::from_millis(pause_ms.into()).min(MAX_PAUSE);
     let timeout = pause + service.cluster.timers.for_network(STEP_TIMEOUT);
-    let (cluster, host, id) = (&service.cluster, &service.host, service.seam.entropy.next_u64());
+    let (cluster, host, id) = (&service.cluster, &service.host, service.env.entropy.next_u64());
     let mut cut = Cut { cluster, host, backups, id, led: BTreeMap::new(), timeout };
     (partitions.iter().copied())
         .zip(&holders)
@@ -102,21 +102,22 @@ pub(super) async fn take(
     Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
 }
 
-/// The node that answers a linearizable read of an empty range.
+/// Finds a partition's leader with a linearizable read of an empty range.
 async fn leader(service: &KvService, partition: u32, timeout: Duration) -> Result<u64> {
-    let nothing = message::Scan { partition, end: Some(Default::default()), ..Default::default() };
-    let executed = participant::send(service, execute::Operation::Scan(nothing), timeout).await?;
+    let empty_scan =
+        message::Scan { partition, end: Some(Default::default()), ..Default::default() };
+    let executed = kv::send(service, execute::Operation::Scan(empty_scan), timeout).await?;
     Ok(convert::node_id(executed.leader).unwrap_or(service.cluster.node).0)
 }
 
 impl Cut<'_> {
     /// Returns the highest revision counter.
     async fn take(&self, pause_ms: u32) -> Result<u64> {
-        self.at_all(&|led| Step::Pin(message::PinViews { partitions: led.to_vec(), pause_ms }))
+        self.broadcast(&|led| Step::Pin(message::PinViews { partitions: led.to_vec(), pause_ms }))
             .await?;
-        // The views are of this instant.
+        // The views represent this instant.
         let mut summaries = Vec::<Summary>::new();
-        for reply in self.at_all(&|_| Step::Confirm(true)).await? {
+        for reply in self.broadcast(&|_| Step::Confirm(true)).await? {
             summaries
                 .extend(postcard::from_bytes::<Vec<Summary>>(&reply.summaries).map_err(malformed)?);
         }
@@ -126,24 +127,19 @@ impl Cut<'_> {
         let commits = commits(&summaries);
         if !commits.is_empty() {
             let commits = bytes::Bytes::from(postcard::to_stdvec(&commits).map_err(malformed)?);
-            self.at_all(&|_| Step::Resolve(commits.clone())).await?;
+            self.broadcast(&|_| Step::Resolve(commits.clone())).await?;
         }
         Ok(summaries.iter().map(|summary| summary.revision).max().unwrap_or(0))
     }
 
-    /// Runs a step at all nodes at once. Returns at the first failure.
-    async fn at_all(&self, step: &(dyn Fn(&[u32]) -> Step + Sync)) -> Result<Vec<BackupReply>> {
+    /// Runs a step on all leader nodes concurrently. Returns at the first failure.
+    async fn broadcast(&self, step: &(dyn Fn(&[u32]) -> Step + Sync)) -> Result<Vec<BackupReply>> {
         let sent = self.led.iter().map(|(node, led)| self.send(*node, step(led)));
         sent.collect::<FuturesUnordered<_>>().try_collect().await
     }
 
     fn send(&self, node: u64, step: Step) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
-        views::send(
-            self.cluster,
-            self.host,
-            self.backups,
-            message::Backup { cut: self.id, node, step: Some(step), keeps_rules: true },
-            self.timeout,
-        )
+        let request = message::Backup { cut: self.id, node, step: Some(step), keeps_rules: true };
+        views::send(self.cluster, self.host, self.backups, request, self.timeout)
     }
 }

@@ -1,11 +1,11 @@
-//! Serves backups, and restores into a running cluster. ADR 0023 describes the protocol.
+//! Serves backups. ADR 0023 describes the protocol.
 //!
-//! - `cut` coordinates the views of all partitions, at the node that the client asked.
+//! - `cut` coordinates the views of all partitions, at the node that the client contacted.
 //! - `views` pins, confirms and reads this node's views, and forwards steps to other nodes.
-//! - `restore` logs the steps of a restore at a partition's leader.
+//!
+//! The client writes the file (`client/recovery/backup.rs`), and `service/restore.rs` serves restores.
 
 mod cut;
-pub(super) mod restore;
 mod views;
 
 use std::time::Duration;

@@ -11,18 +11,18 @@ use tokio::time::Instant;
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::pinned_views::{PinnedViews, lost};
-use crate::node::service::kv;
-use crate::node::service::replica_checks::{damaged, named};
+use crate::node::service::forwarding;
+use crate::node::service::replica_checks::{checked_partition, handle_read_error};
 use crate::partition::Summary;
 use crate::rpc::convert;
 use crate::rpc::message::{self, BackupReply, backup::Step};
 use crate::types::transaction::AttemptId;
 use crate::types::{Error, Kind, NodeId, Result};
 
-/// The longest that a backup may pause writes.
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// Maximum time that a backup may pause writes.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// Runs a step at the node that it names.
+/// Runs a step on the request's target node.
 pub(super) fn send<'a>(
     cluster: &'a ClusterView,
     host: &'a Host,
@@ -36,18 +36,13 @@ pub(super) fn send<'a>(
             if !cluster.state().members.contains_key(&node) {
                 return Err(lost());
             }
-            return cluster
-                .pool
-                .node(node)
-                .call(request.into(), timeout)
-                .await
-                .map_err(kv::ending)?
-                .try_into();
+            let reply = cluster.pool.node(node).call(request.into(), timeout).await;
+            return reply.map_err(forwarding::closed_to_unavailable)?.try_into();
         }
         match convert::required(request.step, "step")? {
-            Step::Read(asked) => return read(cluster, host, backups, cut, asked).await,
+            Step::Read(args) => return read(cluster, host, backups, cut, args).await,
             Step::Confirm(_) => return confirm(backups, cut).await,
-            Step::Pin(asked) => pin(cluster, host, backups, cut, asked).await?,
+            Step::Pin(args) => pin(cluster, host, backups, cut, args).await?,
             Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
             Step::Keep(true) => backups.with(cut, |_| ())?,
             Step::Keep(false) => backups.release(cut),
@@ -56,8 +51,9 @@ pub(super) fn send<'a>(
         Ok(BackupReply::default())
     };
     async move {
-        let late = |_| Err(Error::new(Kind::Timeout, "timed out waiting for a step of the backup"));
-        let reply = tokio::time::timeout(timeout, sent).await.unwrap_or_else(late);
+        let timed_out =
+            |_| Err(Error::new(Kind::Timeout, "timed out waiting for a step of the backup"));
+        let reply = tokio::time::timeout(timeout, sent).await.unwrap_or_else(timed_out);
         reply.map_err(|error| error.with("node", node))
     }
     .boxed()
@@ -68,13 +64,13 @@ async fn pin(
     host: &Host,
     backups: &PinnedViews,
     cut: u64,
-    asked: message::PinViews,
+    args: message::PinViews,
 ) -> Result<()> {
-    let until = Instant::now() + Duration::from_millis(asked.pause_ms.into()).min(LONGEST_PAUSE);
+    let until = Instant::now() + Duration::from_millis(args.pause_ms.into()).min(MAX_PAUSE);
     backups.open(cut)?;
     let mut pinning = FuturesUnordered::new();
-    for number in asked.partitions {
-        let partition = named(cluster.state().layout()?, number, std::iter::empty())?;
+    for number in args.partitions {
+        let partition = checked_partition(cluster.state().layout()?, number, std::iter::empty())?;
         pinning.push(host.replica(partition).ok_or_else(lost)?.pin(until));
     }
     while let Some(pinned) = pinning.next().await {
@@ -111,21 +107,22 @@ async fn read(
     host: &Host,
     backups: &PinnedViews,
     cut: u64,
-    asked: message::ReadBlock,
+    args: message::ReadBlock,
 ) -> Result<BackupReply> {
-    let partition = named(cluster.state().layout()?, asked.partition, std::iter::empty())?;
+    let partition =
+        checked_partition(cluster.state().layout()?, args.partition, std::iter::empty())?;
     let view = backups.with(cut, |views| {
         views.confirmed.iter().find(|view| view.partition() == partition).cloned()
     })?;
     let view = view.ok_or_else(lost)?;
     let replica = host.replica(partition).filter(|replica| view.is_of(replica.id()));
-    let read = host.reads.scans.read(move || view.block(&asked.start)).await;
+    let read = host.reads.scans.read(move || view.block(&args.start)).await;
     let (block, next) = read.map_err(|error| {
         backups.release(cut);
         let Some(replica) = replica else { return lost().because(error) };
         // If another replica can take over, the client's retry finds the view lost and starts over.
-        replica.group().found_damaged(&error);
-        damaged(cluster, host, &replica, error)
+        replica.group().report_corruption(&error);
+        handle_read_error(cluster, host, &replica, error)
     })?;
     let crate::backup::Totals { keys, bytes, omitted } = block.totals;
     Ok(BackupReply {
@@ -139,5 +136,5 @@ async fn read(
 }
 
 pub(super) fn malformed(error: postcard::Error) -> Error {
-    Error::new(Kind::InvalidArgument, "a step of the backup is malformed").because(error)
+    Error::invalid_argument("a step of the backup is malformed").because(error)
 }

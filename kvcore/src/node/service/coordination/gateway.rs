@@ -9,37 +9,37 @@ use tokio::time::Instant;
 
 use crate::client::{Renewal, Watch, WatchQuery};
 use crate::node::service::dispatch::Handlers;
-use crate::node::service::gateway::{Front, attempt, write_result};
+use crate::node::service::gateway::{Gateway, attempt, write_result};
 use crate::rpc::message::{self, key_expiry, watch_request};
-use crate::rpc::{Call, CoordinationFront, Monitored, Reply, convert};
+use crate::rpc::{Call, CoordinationGateway, Monitored, Reply, convert};
 use crate::types::expiry::{ELECTIONS, Expiry, Fence, LOCKS, LeaseId, TtlOptions, lock_key};
 use crate::types::transaction::Part;
 use crate::types::watch::Filter;
 use crate::types::{Error, Freshness, Kind, Result, limits};
 
 /// Events per response.
-const EVENTS: usize = 1000;
+const MAX_EVENTS: usize = 1000;
 /// How often an idle watch is sent its cursor.
-const IDLE: Duration = Duration::from_secs(60);
-/// The longest that opening a watch takes.
-const OPENING: Duration = Duration::from_secs(5);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An open call of `Watch`.
-struct Streaming {
+/// An open `Watch` RPC.
+struct WatchStream {
     watch: Watch,
     call: Call,
     handler: Arc<Handlers>,
-    serves: tokio::sync::watch::Receiver<bool>,
+    readiness: tokio::sync::watch::Receiver<bool>,
 }
 
-impl Streaming {
+impl WatchStream {
     async fn next(&mut self) -> Result<message::WatchResponse> {
-        let idle = Instant::now() + IDLE;
+        let idle = Instant::now() + IDLE_INTERVAL;
+        // `said` is set if the caller gave an explicit deadline.
         let until = if self.call.said { idle.min(self.call.deadline) } else { idle };
         let handler = &self.handler;
         tokio::select! {
             _ = tokio::time::timeout_at(until, self.watch.ready()) => {}
-            _ = self.serves.wait_for(|_| !handler.is_live()) => {
+            _ = self.readiness.wait_for(|_| !handler.is_live()) => {
                 return Err(Error::new(Kind::Unavailable, "the node has stopped; resume on another node"));
             }
         }
@@ -47,7 +47,7 @@ impl Streaming {
             return Err(Error::new(Kind::Timeout, "the watch has reached its deadline"));
         }
         let (mut response, mut bytes) = (message::WatchResponse::default(), 0);
-        while response.events.len() < EVENTS && bytes < limits::PAGE_BYTES && !response.synced {
+        while response.events.len() < MAX_EVENTS && bytes < limits::PAGE_BYTES && !response.synced {
             let event = match self.watch.try_next() {
                 Ok(Some(event)) => event,
                 // The error repeats after these events.
@@ -92,7 +92,7 @@ pub(super) fn fence(check: message::KeyCheck) -> Fence {
     Fence { key: check.key, token: check.revision }
 }
 
-impl Front {
+impl Gateway {
     /// Commits a request, with `default` for the puts that state no expiry.
     fn commit_expiring(
         &self,
@@ -100,8 +100,7 @@ impl Front {
         default: Expiry,
         call: Call,
     ) -> Reply<message::CommitResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             let part = expiring_part(&request.checks, request.writes, default)?;
             let fence = request.fence.map(fence);
             let outcomes = client
@@ -109,12 +108,11 @@ impl Front {
                 .await?;
             let results = outcomes.into_iter().map(Ok).map(write_result).collect();
             Ok(message::CommitResponse { results })
-        }
-        .boxed()
+        })
     }
 }
 
-impl CoordinationFront for Front {
+impl CoordinationGateway for Gateway {
     fn watch(
         &self,
         request: message::WatchRequest,
@@ -129,9 +127,9 @@ impl CoordinationFront for Front {
             };
             let cursor = Some(request.cursor).filter(|cursor| !cursor.is_empty());
             let query = WatchQuery { filter, initial: request.initial, mark_synced: true, cursor };
-            let watch = client.watch_within(query, quota, call.left().min(OPENING)).await?;
+            let watch = client.watch_within(query, quota, call.left().min(OPEN_TIMEOUT)).await?;
             let first = message::WatchResponse { cursor: watch.cursor(), ..Default::default() };
-            let streaming = Streaming { watch, call, serves: handler.serves(), handler };
+            let streaming = WatchStream { watch, call, readiness: handler.readiness(), handler };
             let rest = stream::unfold(Some(streaming), |streaming| async move {
                 let mut streaming = streaming?;
                 let next = streaming.next().await;
@@ -160,29 +158,22 @@ impl CoordinationFront for Front {
         request: message::IncrementKeepingTtlRequest,
         call: Call,
     ) -> Reply<message::IncrementResponse> {
-        let client = self.writer(&call.origin);
-        async move {
-            let (numbered, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
+        self.with_client(call, |client, call| async move {
+            let (client_attempt, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
             let ttl =
                 request.ttl_ms.map(Duration::from_millis).map_or(TtlOptions::KEEP, TtlOptions::ttl);
             let (value, revision) =
-                client.increment(numbered, request.key, by, ttl, call.left()).await?;
+                client.increment(client_attempt, request.key, by, ttl, call.left()).await?;
             Ok(message::IncrementResponse { value, revision })
-        }
-        .boxed()
+        })
     }
 
     fn get_ttl(&self, request: message::GetTtlRequest, call: Call) -> Reply<message::KeyTtl> {
-        let client = self.writer(&call.origin);
-        async move {
-            let found = client
-                .ttls(vec![request.key], Freshness::default(), call.left())
-                .await?
-                .pop()
-                .flatten();
-            Ok(found.map(Into::into).unwrap_or_default())
-        }
-        .boxed()
+        self.with_client(call, |client, call| async move {
+            let mut ttls =
+                client.ttls(vec![request.key], Freshness::default(), call.left()).await?;
+            Ok(ttls.pop().flatten().map(Into::into).unwrap_or_default())
+        })
     }
 
     fn set_ttl(
@@ -230,20 +221,17 @@ impl CoordinationFront for Front {
         request: message::LeaseRequest,
         call: Call,
     ) -> Reply<message::RevokeLeaseResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             client.revoke_lease(LeaseId(request.lease), call.left()).await?;
             Ok(message::RevokeLeaseResponse {})
-        }
-        .boxed()
+        })
     }
 
     fn lock(&self, request: message::LockRequest, call: Call) -> Reply<message::LockResponse> {
-        let client = self.writer(&call.origin);
-        async move {
+        self.with_client(call, |client, call| async move {
             let key = lock_key(if request.election { ELECTIONS } else { LOCKS }, &request.name)?;
             let ttl = Duration::from_millis(request.ttl_ms);
-            // The last try needs time too.
+            // Leave time for the last attempt.
             let wait = Duration::from_millis(request.wait_ms).min(call.left().mul_f32(0.8));
             let (Fence { key, token }, holder) = client
                 .lock(key, request.value, ttl, Renewal::Manual, Some(wait), call.left())
@@ -253,7 +241,6 @@ impl CoordinationFront for Front {
                 token,
                 remaining_ms: holder.detach().as_millis() as u64,
             })
-        }
-        .boxed()
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! The steps of a lease that span partitions.
 //!
-//! Before a leader proposes a put under a lease, it has the lease's home confirm that the lease is alive and lists the
-//! partition. After the lease has ended, its home has each listed partition delete its keys, and then forgets it.
+//! Before a leader proposes a put under a lease, the lease's home partition confirms that the lease is alive and lists
+//! the partition. When the lease ends, the home has each listed partition delete its keys, then deletes the lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
 use crate::node::context::{Disk, KvService};
-use crate::node::service::transactions::participant;
+use crate::node::service::kv;
 use crate::partition::{Attaching, LeaseState, Replica};
 use crate::rpc::convert;
 use crate::rpc::message::executed;
@@ -21,8 +21,8 @@ use crate::types::expiry::{Expiries, LeaseId, lease_ended};
 use crate::types::{Consistency, Error, Kind, Outcome, PartitionId, Result};
 
 /// Calls in flight for one operation.
-const AT_ONCE: usize = 64;
-/// The timeout of each. A release that is cut short keeps its progress.
+const MAX_CONCURRENCY: usize = 64;
+/// Timeout per call. An interrupted release keeps its progress.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes calls, and returns their results by lease, or else the first error. Leases that have ended are left out.
@@ -33,9 +33,9 @@ fn call_all(
     let timeout = service.cluster.timers.for_network(TIMEOUT);
     let answers = stream::iter(calls).map(move |(lease, action)| {
         let operation = convert::coordinate(convert::lease_call(lease, action));
-        participant::send(service, operation, timeout).map(move |answer| (lease, answer))
+        kv::send(service, operation, timeout).map(move |answer| (lease, answer))
     });
-    let all = answers.buffer_unordered(AT_ONCE).collect::<Vec<_>>().map(|answers| {
+    let all = answers.buffer_unordered(MAX_CONCURRENCY).collect::<Vec<_>>().map(|answers| {
         let mut results = BTreeMap::new();
         for (lease, answer) in answers {
             match answer {
@@ -71,7 +71,7 @@ pub(in crate::node::service) async fn attach(
     Ok((alive.len() == leases.len()).then_some(guards))
 }
 
-/// The remaining times of those leases that are alive.
+/// The remaining TTLs of the live leases.
 pub(super) async fn remaining(
     service: &KvService,
     mut leases: BTreeSet<LeaseId>,
@@ -118,7 +118,7 @@ pub(super) async fn serve(
 ) -> Result<executed::Result> {
     match action {
         Action::Renew(_) | Action::GrantMs(_) => {
-            replica.note_renewal(lease);
+            replica.sweeper.record_renewal(lease);
             let renewed = step(&service.disk, replica, lease, LeaseStep::Renew).await?;
             return convert::required(
                 convert::executed(renewed, service.cluster.state().epoch())?.result,
@@ -144,12 +144,12 @@ pub(super) async fn serve(
     Ok(executed::Result::Found(true))
 }
 
-/// Ends a lease with `Revoke` or `Expire`, at its home, and deletes its keys. It can be repeated after any failure.
+/// Ends a lease at its home partition with `Revoke` or `Expire`, and deletes its keys. Safe to retry.
 pub(super) async fn end(
     service: &KvService,
     replica: &Replica,
     lease: LeaseId,
-    how: LeaseStep,
+    end_step: LeaseStep,
 ) -> Result<()> {
     let ended = |result: Result<Outcome>| match result {
         Ok(_) => Ok(false),
@@ -157,10 +157,10 @@ pub(super) async fn end(
         Err(error) => Err(error),
     };
     if replica.lease_state(lease).is_none_or(|state| state.deadline.is_some()) {
-        if !ended(step(&service.disk, replica, lease, how).await)? {
+        if !ended(step(&service.disk, replica, lease, end_step).await)? {
             return Ok(());
         }
-        service.leases_expired.fetch_add((how == LeaseStep::Expire).into(), Ordering::Relaxed);
+        service.leases_expired.fetch_add((end_step == LeaseStep::Expire).into(), Ordering::Relaxed);
     }
     if let Some(LeaseState { deadline: None, partitions, .. }) = replica.lease_state(lease) {
         let calls = partitions.iter().map(|partition| (lease, Action::Release(partition.0.into())));

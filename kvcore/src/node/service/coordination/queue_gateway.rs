@@ -6,23 +6,22 @@ use futures::FutureExt;
 
 use super::gateway::{expiring_part, fence};
 use crate::client::{Claim, Client};
-use crate::node::service::gateway::{Front, VALUES_BYTES, attempt, write_result};
-use crate::rpc::{Call, QueuesFront, Reply, convert, message};
+use crate::node::service::gateway::{Gateway, VALUES_BYTES, attempt, write_result};
+use crate::rpc::{Call, QueuesGateway, Reply, convert, message};
 use crate::types::consumer::{ClaimOptions, JobOutcome};
 use crate::types::expiry::{Expiry, check_renewed_ttl};
 use crate::types::queue::{DEDUP_WINDOW, DeadJob, JobId, QueueStats, queue_prefix};
 use crate::types::transaction::Part;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
-/// The dead jobs that are listed by default.
-const DEAD_JOBS: u32 = 100;
+const DEFAULT_DEAD_JOBS_LIMIT: u32 = 100;
 
 fn claim(claim: Option<message::JobClaim>) -> Result<Claim> {
     let Some(message::JobClaim { queue, id, token: token @ 1.., attempts: attempts @ 1.., last }) =
         claim
     else {
         let message = "the claim is missing or incomplete; pass it as Claim returned it";
-        return Err(Error::new(Kind::InvalidArgument, message));
+        return Err(Error::invalid_argument(message));
     };
     Ok(Claim { queue: queue_prefix(&queue)?, id: JobId::parse(&id)?, token, attempts, last })
 }
@@ -38,30 +37,31 @@ fn stats(stats: QueueStats) -> message::GetQueueStatsResponse {
     message::GetQueueStatsResponse { ready, delayed, claimed, dead, oldest_age_ms }
 }
 
-impl Front {
+impl Gateway {
     /// Authenticates the caller first, because `work` may end without sending a request.
     fn authenticated<T, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
         call: Call,
         work: impl FnOnce(Client, Call) -> F,
     ) -> Reply<T> {
-        let known = self.handler.authorize(&call.origin, &mut message::Route {}.into());
-        let work = known.map(|_| work(self.writer(&call.origin), call));
+        let authorized = self.handler.authorize(&call.origin, &mut message::Route {}.into());
+        let work = authorized.map(|_| work(self.writer(&call.origin), call));
         async move { work?.await }.boxed()
     }
 }
 
-impl QueuesFront for Front {
+impl QueuesGateway for Gateway {
     fn enqueue(
         &self,
         request: message::EnqueueRequest,
         call: Call,
     ) -> Reply<message::EnqueueResponse> {
         self.authenticated(call, |client, call| async move {
-            let (numbered, delay) =
+            let (client_attempt, delay) =
                 (request.attempt.map(attempt), Duration::from_millis(request.delay_ms));
-            let id =
-                client.enqueue(numbered, &request.queue, request.value, delay, call.left()).await?;
+            let id = client
+                .enqueue(client_attempt, &request.queue, request.value, delay, call.left())
+                .await?;
             Ok(message::EnqueueResponse { id: id.to_string() })
         })
     }
@@ -83,7 +83,7 @@ impl QueuesFront for Front {
     fn claim(&self, request: message::ClaimRequest, call: Call) -> Reply<message::ClaimResponse> {
         self.authenticated(call, |client, call| async move {
             let options = ClaimOptions {
-                // The last try needs time too.
+                // Leave time for the last attempt.
                 wait: Some(Duration::from_millis(request.wait_ms).min(call.left().mul_f32(0.8))),
                 ttl: claim_ttl(request.ttl_ms)?,
                 max_attempts: match request.max_attempts {
@@ -125,9 +125,9 @@ impl QueuesFront for Front {
 
     fn ack(&self, request: message::AckRequest, call: Call) -> Reply<message::AckResponse> {
         self.authenticated(call, |client, call| async move {
-            let (numbered, claim) = (request.attempt.map(attempt), claim(request.claim)?);
+            let (client_attempt, claim) = (request.attempt.map(attempt), claim(request.claim)?);
             let part = Part::new([], claim.deletes());
-            client.commit_fenced(numbered, part, Some(claim.fence()), call.left()).await?;
+            client.commit_fenced(client_attempt, part, Some(claim.fence()), call.left()).await?;
             Ok(message::AckResponse {})
         })
     }
@@ -165,9 +165,9 @@ impl QueuesFront for Front {
             let jobs = (request.jobs.into_iter())
                 .map(|job| (job.queue, job.value, Duration::from_millis(job.delay_ms)))
                 .collect();
-            let (numbered, fence) = (request.attempt.map(attempt), request.fence.map(fence));
+            let (client_attempt, fence) = (request.attempt.map(attempt), request.fence.map(fence));
             let (outcomes, ids) =
-                client.commit_jobs(numbered, part, fence, &acks, jobs, call.left()).await?;
+                client.commit_jobs(client_attempt, part, fence, &acks, jobs, call.left()).await?;
             Ok(message::CommitJobsResponse {
                 results: outcomes.into_iter().map(Ok).map(write_result).collect(),
                 ids: ids.iter().map(ToString::to_string).collect(),
@@ -203,9 +203,9 @@ impl QueuesFront for Front {
         request: message::ListDeadJobsRequest,
         call: Call,
     ) -> Reply<message::ListDeadJobsResponse> {
-        let (client, _) = self.metered(&call, VALUES_BYTES);
+        let (client, _) = self.client_with_quota(&call, VALUES_BYTES);
         self.authenticated(call, |_, call| async move {
-            let limit = if request.limit == 0 { DEAD_JOBS } else { request.limit };
+            let limit = if request.limit == 0 { DEFAULT_DEAD_JOBS_LIMIT } else { request.limit };
             let jobs = client.dead_jobs(&request.queue, limit, call.left()).await?.into_iter();
             let jobs = jobs.map(|DeadJob { id, value, attempts, error, died_at_ms }| {
                 message::DeadJob { id, value, attempts, error, died_at_ms }

@@ -1,4 +1,4 @@
-//! Serves the claims and the counts of queues, at a partition's leader.
+//! Serves queue claims and statistics at a partition's leader.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::rpc::convert;
 use crate::rpc::message::{self, executed};
 use crate::types::command::integer;
 use crate::types::queue::{JobState, LISTED_JOBS, QueueStats};
-use crate::types::{Command, Consistency, Result, Room, limits};
+use crate::types::{Command, Consistency, MemoryPermit, Result, limits};
 
 pub(super) async fn claim(
     disk: &Disk,
     replica: &Replica,
     command: Command,
-    room: Room,
+    permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<Option<executed::Result>> {
     // Like a delete, it is admitted when space is low: consumers free space.
@@ -23,7 +23,7 @@ pub(super) async fn claim(
     let queue = command.mutation.keys().next().unwrap_or_default().to_vec();
     let (mut jobs, mut bytes) = (Vec::new(), 0);
     for (id, revision) in replica.claim(command, timeout).await? {
-        // The session stores neither the value nor the attempts, so a retry reads them again. This replica has applied the claim.
+        // The session stores neither value nor attempts, so a retry rereads them. This replica has applied the claim.
         let (mut value, value_omitted) = (None, bytes >= limits::PAGE_BYTES);
         if !value_omitted {
             value = replica.read(&id.value_key(&queue), Consistency::Stale).await?.0.map(|it| it.0);
@@ -42,7 +42,7 @@ pub(super) async fn claim(
             others: Vec::new(),
         });
     }
-    room.grow(bytes)?;
+    permit.grow(bytes)?;
     let mut jobs = jobs.into_iter();
     Ok(jobs.next().map(|first| {
         executed::Result::Claimed(message::ClaimedJob { others: jobs.collect(), ..first })

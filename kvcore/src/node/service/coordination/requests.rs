@@ -11,7 +11,9 @@ use super::{leases, queues};
 use crate::node::context::{ClusterView, Disk, KvService};
 use crate::node::host::Host;
 use crate::node::service::key_groups::{leaf, retries};
-use crate::node::service::replica_checks::{RECORD, check_absent, damaged, named};
+use crate::node::service::replica_checks::{
+    RECORD_OVERHEAD, check_absent, checked_partition, handle_read_error,
+};
 use crate::partition::{Expires, Polled, Replica, Subscribed};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
@@ -24,44 +26,45 @@ use crate::types::level::CLAIM_BATCHES;
 use crate::types::queue::check_queue_prefix;
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
-    Command, Consistency, Error, Kind, Layout, Limits, Owner, PartitionId, Result, Room, limits,
+    Command, Consistency, Error, Kind, Layout, Limits, MemoryPermit, Owner, PartitionId, Result,
+    limits,
 };
 
 /// The history that a cluster keeps for watches, and the bounds of a partition's share, in bytes.
 const JOURNAL_BYTES: u64 = 256 * 1024 * 1024;
-const LEAST_JOURNAL: u64 = 64 * 1024;
-const LARGEST_JOURNAL: u64 = 32 * 1024 * 1024;
-/// In memory the history takes at most one in so many bytes of the memory limit.
+const MIN_JOURNAL_BYTES: u64 = 64 * 1024;
+const MAX_JOURNAL_BYTES: u64 = 32 * 1024 * 1024;
+/// In memory mode, the history is capped at the memory limit divided by this.
 const MEMORY_SHARE: u64 = 8;
 
-/// The partition that a request is for, if its arguments are valid.
+/// Validates a request and returns its partition.
 pub(in crate::node::service) fn partition_of(
     limits: &Limits,
     layout: &Layout,
     step: &Step,
 ) -> Result<PartitionId> {
-    let of = |key: &[u8]| limits.check_key(key).map(|()| layout.leaf_of(key));
-    let numbered = |partition| named(layout, partition, std::iter::empty());
+    let by_key = |key: &[u8]| limits.check_key(key).map(|()| layout.leaf_of(key));
+    let by_number = |partition| checked_partition(layout, partition, std::iter::empty());
     let check = |filter: &message::WatchFilter| limits.check_filter(&filter.clone().into());
     match step {
         Step::Acquire(acquire) => {
             check_renewed_ttl(Duration::from_millis(acquire.ttl_ms))?;
             limits.check_value(&acquire.value)?;
-            of(&acquire.key)
+            by_key(&acquire.key)
         }
         Step::SetTtl(message::SetTtlRequest { key, ttl_ms, .. })
         | Step::Increment(message::IncrementKeepingTtl { key, ttl_ms, .. }) => {
             ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
-            of(key)
+            by_key(key)
         }
         Step::ReadTtls(read) => {
             limits.check_keys(&read.keys)?;
-            named(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
+            checked_partition(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
         }
         Step::Lease(call) => {
             match convert::required(call.action, "action")? {
-                Action::Release(partition) => return numbered(partition),
-                Action::Attach(partition) => drop(numbered(partition)?),
+                Action::Release(partition) => return by_number(partition),
+                Action::Attach(partition) => drop(by_number(partition)?),
                 Action::GrantMs(ttl_ms) => check_renewed_ttl(Duration::from_millis(ttl_ms))?,
                 Action::Renew(_) | Action::Revoke(_) | Action::Describe(_) => {}
             }
@@ -69,20 +72,20 @@ pub(in crate::node::service) fn partition_of(
         }
         Step::Subscribe(subscribe) => {
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
-            numbered(subscribe.partition)
+            by_number(subscribe.partition)
         }
         Step::Claim(claim) => {
             check_renewed_ttl(Duration::from_millis(claim.ttl_ms))?;
-            check_queue_prefix(&claim.queue).and_then(|()| of(&claim.queue))
+            check_queue_prefix(&claim.queue).and_then(|()| by_key(&claim.queue))
         }
-        Step::InspectQueue(it) => check_queue_prefix(&it.queue).and_then(|()| of(&it.queue)),
-        Step::Declare(step) => numbered(step.partition),
-        Step::Recall(recall) => numbered(recall.partition),
+        Step::InspectQueue(it) => check_queue_prefix(&it.queue).and_then(|()| by_key(&it.queue)),
+        Step::Declare(step) => by_number(step.partition),
+        Step::Recall(recall) => by_number(recall.partition),
         Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
             poll.filters.iter().try_for_each(check)?;
-            numbered(poll.partition)
+            by_number(poll.partition)
         }
-        Step::Poll(_) => Err(Error::new(Kind::InvalidArgument, "a poll has 1 to 256 filters")),
+        Step::Poll(_) => Err(Error::invalid_argument("a poll has 1 to 256 filters")),
     }
 }
 
@@ -91,45 +94,37 @@ pub(in crate::node::service) async fn serve(
     service: &KvService,
     replica: &Arc<Replica>,
     mut execute: message::Execute,
-    room: Room,
+    permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<message::Executed> {
     let Some(execute::Operation::Coordinate(message::Coordinate { step: Some(step) })) =
         &mut execute.operation
     else {
-        return Err(Error::internal("the operation is not one of coordination"));
+        return Err(Error::internal("the operation is not a coordination request"));
     };
+    let KvService { cluster, host, disk, options, .. } = service;
+    let read_error = |error| handle_read_error(cluster, host, replica, error);
     let result = match step {
         Step::Subscribe(request) => {
-            return subscribe(
-                &service.cluster,
-                &service.disk,
-                &service.options,
-                replica,
-                request,
-                Owner(execute.owner),
-            )
-            .await
-            .map_err(|error| damaged(&service.cluster, &service.host, replica, error));
+            let owner = Owner(execute.owner);
+            return subscribe(cluster, disk, options, replica, request, owner)
+                .await
+                .map_err(read_error);
         }
         Step::Claim(claim) => {
-            if service.cluster.state().level < CLAIM_BATCHES {
+            if cluster.state().level < CLAIM_BATCHES {
                 claim.count = 1;
             }
-            let claimed = queues::claim(&service.disk, replica, execute.try_into()?, room, timeout);
+            let claimed = queues::claim(disk, replica, execute.try_into()?, permit, timeout);
             let Some(claimed) = claimed.await.transpose() else {
-                return Ok(service.cluster.executed(None));
+                return Ok(cluster.executed(None));
             };
             claimed
         }
-        Step::InspectQueue(request) => {
-            queues::inspect(&service.host, replica, request, timeout).await
-        }
+        Step::InspectQueue(request) => queues::inspect(host, replica, request, timeout).await,
         Step::Declare(step) => leaf::serve(service, replica, step).await,
         Step::Recall(recall) => retries::serve(replica, recall).await,
-        Step::Poll(request) => {
-            poll(&service.host, replica, request, execute.rules.is_none(), timeout).await
-        }
+        Step::Poll(request) => poll(host, replica, request, execute.rules.is_none(), timeout).await,
         Step::Lease(message::LeaseCall { lease, action: Some(action) })
             if !matches!(action, Action::GrantMs(_)) =>
         {
@@ -138,18 +133,15 @@ pub(in crate::node::service) async fn serve(
         _ => {
             // Like a delete, a renewal is admitted when space is low: otherwise every lock would be lost.
             let renews = matches!(step, Step::SetTtl(_));
-            service.disk.space.admit(renews)?;
-            let growth = weight(&execute) + 4 * RECORD;
-            let held =
-                Box::new((room, if renews { None } else { service.disk.storage.admit(growth)? }));
+            disk.space.admit(renews)?;
+            let growth = weight(&execute) + 4 * RECORD_OVERHEAD;
+            let held = Box::new((permit, if renews { None } else { disk.storage.admit(growth)? }));
             let outcome =
                 replica.write_or_acquire(Command::try_from(execute)?, held, timeout).await?;
-            return convert::executed(outcome, service.cluster.state().epoch());
+            return convert::executed(outcome, cluster.state().epoch());
         }
     };
-    let result =
-        Some(result.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?);
-    Ok(service.cluster.executed(result))
+    Ok(cluster.executed(Some(result.map_err(read_error)?)))
 }
 
 /// Reads the TTLs of keys, at any replica that is fresh enough.
@@ -159,15 +151,15 @@ pub(in crate::node::service) async fn read_ttls(
     keys: Vec<Bytes>,
     wanted: Consistency,
 ) -> Result<executed::Result> {
-    let (moment, _) = replica.moment(&keys, wanted).await?;
+    let (view, _) = replica.read_view(&keys, wanted).await?;
     check_absent(replica, &keys, wanted)?;
-    let read = move || keys.iter().map(|key| moment.expiry(key)).collect::<Result<Vec<_>>>();
+    let read = move || keys.iter().map(|key| view.expiry(key)).collect::<Result<Vec<_>>>();
     let found = service.host.reads.lookups.read(read).await?;
-    let named = found.iter().filter_map(|found| match found {
+    let lease_ids = found.iter().filter_map(|found| match found {
         Some((_, Some(Expires::With(lease)))) => Some(*lease),
         _ => None,
     });
-    let leases = leases::remaining(service, named.collect::<BTreeSet<_>>(), wanted).await?;
+    let leases = leases::remaining(service, lease_ids.collect::<BTreeSet<_>>(), wanted).await?;
     let ttls = found.into_iter().map(|found| {
         let Some((revision, expires)) = found else { return message::KeyTtl::default() };
         let remaining = expires.map(|expires| match expires {
@@ -186,8 +178,8 @@ pub(super) fn journal_bytes(cluster: &ClusterView, options: &NodeOptions) -> u64
         None => JOURNAL_BYTES.min(options.storage.memory_limit / MEMORY_SHARE),
     };
     let layout = &cluster.state().table.layout;
-    let largest = if layout.auto { JOURNAL_BYTES } else { LARGEST_JOURNAL };
-    (total / u64::from(layout.count().max(1))).clamp(LEAST_JOURNAL, largest)
+    let largest = if layout.auto { JOURNAL_BYTES } else { MAX_JOURNAL_BYTES };
+    (total / u64::from(layout.count().max(1))).clamp(MIN_JOURNAL_BYTES, largest)
 }
 
 async fn subscribe(
@@ -234,7 +226,7 @@ async fn poll(
     host: &Host,
     replica: &Replica,
     request: &mut message::Poll,
-    of_old_client: bool,
+    legacy_client: bool,
     timeout: Duration,
 ) -> Result<executed::Result> {
     // A leader that is cut off would report no changes while another one applies them.
@@ -250,7 +242,7 @@ async fn poll(
     let bytes = (request.bytes as usize).min(limits::PAGE_BYTES);
     let wait = Duration::from_millis(request.wait_ms.into()).min(timeout.mul_f32(0.9));
     let Polled { changes, position, incomplete } =
-        replica.poll(filters, of_old_client, request.after, bytes, wait).await?;
+        replica.poll(filters, legacy_client, request.after, bytes, wait).await?;
     let changes = changes.into_iter().map(|Journaled { position, revision, key, value }| {
         message::JournalChange { position, revision, key, value }
     });

@@ -16,13 +16,12 @@ use crate::types::coordination::LeaseStep;
 use crate::types::expiry::LeaseId;
 use crate::types::{PartitionId, Result, level};
 
-/// How often it looks for work.
 const PERIOD: Duration = Duration::from_millis(200);
-/// Leases of one partition that are being ended at once.
-const LEASES: usize = 256;
-/// The longest that a job runs. It keeps its progress, and is started again.
+/// Concurrent lease expirations per partition.
+const MAX_CONCURRENT_LEASES: usize = 256;
+/// Timeout per job. A job that times out keeps its progress and is restarted.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest that a start waits for overdue keys, and a stop for the time to be logged.
+/// Timeouts for expiring overdue keys at startup, and for committing a timestamp at shutdown.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -57,7 +56,8 @@ pub(crate) async fn run(service: &KvService) {
         let history = journal_bytes(&service.cluster, &service.options);
         for replica in service.host.replicas().iter() {
             let partition = replica.partition();
-            let leases = LEASES << service.cluster.state().table.layout.limit_doublings(partition);
+            let leases = MAX_CONCURRENT_LEASES
+                << service.cluster.state().table.layout.limit_doublings(partition);
             let mut busy = running
                 .range((partition, Job::Keys)..=(partition, Job::Lease(LeaseId(u64::MAX))))
                 .count();
@@ -74,7 +74,7 @@ pub(crate) async fn run(service: &KvService) {
 }
 
 fn due(replica: &Replica, leases: usize, history: u64) -> Vec<Job> {
-    // First, because it also notes when a term has begun.
+    // Called first, because it also records the start of a term.
     let leases = replica.overdue_leases(leases, true).into_iter().map(Job::Lease);
     let (subscriptions, polls, _) = replica.watch_counts();
     if subscriptions == 0 && !replica.has_deadlines() {
@@ -112,22 +112,12 @@ async fn work(
     let (done, partition): (Result<Result<()>, _>, _) =
         (tokio::time::timeout(timeout, work).await, replica.partition());
     if let Ok(Err(error)) = done {
-        tracing::debug!(%partition, %error, "expiry failed; it will be repeated");
+        tracing::debug!(%partition, %error, "expiry failed; it will be retried");
     }
     (partition, job)
 }
 
-/// The replicas that lead here and may have deadlines.
-fn with_deadlines(host: &Host) -> Vec<Arc<Replica>> {
-    let replicas = host.replicas();
-    replicas
-        .iter()
-        .filter(|replica| replica.has_deadlines() && replica.group().leads())
-        .cloned()
-        .collect()
-}
-
-/// Expires what became due while the node was down, so that a process that runs only briefly does not see it.
+/// Expires keys and leases that became due while the node was down, so that a short-lived process never sees them.
 pub(crate) async fn after_start(service: &KvService) {
     // On a fixed port, holders of leases in other processes may be about to renew.
     let reachable = service.options.listen_address().is_ok_and(|address| address.port() != 0);
@@ -139,7 +129,7 @@ pub(crate) async fn after_start(service: &KvService) {
         .map(|replica| async move {
             if replica.catch_up().await.is_ok() && replica.has_deadlines() {
                 let jobs = replica
-                    .overdue_leases(LEASES, reachable)
+                    .overdue_leases(MAX_CONCURRENT_LEASES, reachable)
                     .into_iter()
                     .map(Job::Lease)
                     .chain([Job::Keys]);
@@ -152,11 +142,13 @@ pub(crate) async fn after_start(service: &KvService) {
     drop(tokio::time::timeout(START_TIMEOUT, all.count()).await);
 }
 
-/// Logs the time, which would otherwise be lost if the machine reboots, and sends watchers elsewhere.
+/// Ends the waiting watch polls, so that their clients find the next leader. Leaders with TTLs or leases then commit a
+/// timestamp, because the time elapsed since their last one would be lost in a reboot.
 pub(crate) async fn before_stop(host: &Host, disk: &Disk) {
     host.replicas().iter().for_each(|replica| replica.end_polls());
     if disk.space.admit(true).is_ok() {
-        let replicas = with_deadlines(host);
+        let mut replicas = host.replicas();
+        replicas.retain(|replica| replica.has_deadlines() && replica.group().leads());
         let ticks: FuturesUnordered<_> = replicas.iter().map(|replica| replica.tick()).collect();
         drop(tokio::time::timeout(STOP_TIMEOUT, ticks.count()).await);
     }

@@ -1,7 +1,7 @@
-//! Reads keys that lie in several leaves.
+//! Reads keys that span several leaves.
 //!
-//! Unless a stale read is enough, the values are of one moment, as they were before the split. They are read, and then
-//! validated like a read-only transaction. After a conflict the keys are reserved, so that writers cannot starve the read.
+//! Unless the read is stale, it is atomic, as it was before the split: the values are read, then validated like a
+//! read-only transaction. After a conflict the keys are reserved, so that writers cannot starve the read.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
-use super::{Named, unexpected};
+use super::{FanOut, unexpected};
 use crate::node::service::reads::VALUES_BYTES;
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
@@ -22,15 +22,15 @@ use crate::types::{Command, Consistency, Error, Kind, Mutation, Result};
 
 /// Up to this many bytes, reading the keys again is cheaper than locking them.
 const REREAD_BYTES: usize = 1024 * 1024;
-/// Leaves that are read at once. Each may answer with as much as the whole request.
-const READS_AT_ONCE: usize = 8;
+/// Concurrent leaf reads. Each reply may be as large as the whole response.
+const MAX_CONCURRENT_READS: usize = 8;
 /// How long a reservation lasts if its release is lost.
-const HOLD: Duration = Duration::from_millis(600);
+const RESERVATION_TTL: Duration = Duration::from_millis(600);
 
 /// The keys of each leaf, with their indexes in the request.
 type Groups = BTreeMap<u32, (Vec<usize>, Vec<Bytes>)>;
 
-impl Named<'_> {
+impl FanOut<'_> {
     fn group(self, keys: &[Bytes]) -> Groups {
         let mut groups = Groups::new();
         for (index, key) in keys.iter().enumerate() {
@@ -61,9 +61,9 @@ impl Named<'_> {
 
     pub(super) async fn values(self, many: message::GetMany) -> Result<message::Values> {
         let stale = Consistency::from_number(many.consistency)? == Consistency::Stale;
-        let (seam, give_up) = (&self.service.seam, Instant::now() + self.timeout / 2);
+        let (env, give_up_at) = (&self.service.env, Instant::now() + self.timeout / 2);
         let began_ms = self.service.cluster.pool.time().now_ms();
-        let priority = Priority { began_ms, nonce: seam.entropy.next_u64() };
+        let priority = Priority { began_ms, nonce: env.entropy.next_u64() };
         let mut reserved = self.service.outbox.reserved(priority);
         let read = loop {
             let values = match self.read(&many).await {
@@ -74,7 +74,7 @@ impl Named<'_> {
                 true => break Ok(values),
                 false => match self.validate(&many, &values, priority).await {
                     Ok(true) => break Ok(values),
-                    Ok(false) if Instant::now() < give_up => {}
+                    Ok(false) if Instant::now() < give_up_at => {}
                     Ok(false) => break Err(Error::locked()),
                     Err(error) => break Err(error),
                 },
@@ -89,11 +89,11 @@ impl Named<'_> {
         read.map(|values| message::Values { values })
     }
 
-    /// The values of the first keys, as many as go into one answer.
+    /// Reads the values of as many leading keys as fit in one response.
     async fn read(self, many: &message::GetMany) -> Result<Vec<message::Value>> {
         let (groups, mut found) = (self.group(&many.keys), vec![None; many.keys.len()]);
         let message::GetMany { consistency, nearest, .. } = *many;
-        // The keys from this index on cannot be in the answer.
+        // The keys from this index on cannot fit in the response.
         let cut = AtomicUsize::new(many.keys.len());
         let reads = stream::iter(groups).map(|(partition, (indexes, mut keys))| {
             keys.truncate(indexes.partition_point(|index| *index < cut.load(Ordering::Relaxed)));
@@ -106,16 +106,14 @@ impl Named<'_> {
             self.send(Vec::from_iter(read.map(Operation::GetMany)))
                 .map_ok(|results| (indexes, results))
         });
-        let mut reads = reads.buffer_unordered(READS_AT_ONCE).boxed();
+        let mut reads = reads.buffer_unordered(MAX_CONCURRENT_READS).boxed();
         while let Some((indexes, mut results)) = reads.try_next().await? {
             let Some(result) = results.pop() else { continue };
             let executed::Result::Values(answer) = result else { return Err(unexpected()) };
             for (index, value) in indexes.into_iter().zip(answer.values) {
-                found
-                    .get_mut(index)
-                    .into_iter()
-                    .zip([value])
-                    .for_each(|(slot, value)| *slot = Some(value));
+                if let Some(slot) = found.get_mut(index) {
+                    *slot = Some(value);
+                }
             }
             let mut bytes = 0;
             let fit = found.iter().take_while(|value: &&Option<message::Value>| {
@@ -128,7 +126,7 @@ impl Named<'_> {
         Ok(found.into_iter().map_while(|value| value).collect())
     }
 
-    /// Whether the values held at one moment.
+    /// Whether all values were current at the same instant.
     async fn validate(
         self,
         many: &message::GetMany,
@@ -136,7 +134,7 @@ impl Named<'_> {
         priority: Priority,
     ) -> Result<bool> {
         let bytes: usize = values.iter().map(|value| value.value.len()).sum();
-        // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
+        // Revisions never recur, so an equal one proves there was no write. An absent key may have existed in between.
         if bytes <= REREAD_BYTES && values.iter().all(|value| value.found) {
             let again = self.read(many).await?;
             let revision = |value: &message::Value| value.revision;
@@ -157,8 +155,8 @@ impl Named<'_> {
         let requests = self.group(keys).into_iter().map(|(leaf, (_, keys))| {
             let checks = keys.into_iter().filter(|_| wanted).map(Check::absent);
             let part = Part::new(checks, Vec::new());
-            convert::reserve(convert::partition_id(leaf), &part, priority, HOLD)
+            convert::reserve(convert::partition_id(leaf), &part, priority, RESERVATION_TTL)
         });
-        drop(Named { timeout: self.timeout / 4, ..self }.send(requests.collect()).await);
+        drop(FanOut { timeout: self.timeout / 4, ..self }.send(requests.collect()).await);
     }
 }

@@ -1,7 +1,7 @@
-//! Serves a request that names a partition that has split, from the leaves that have replaced it.
+//! Serves a request for a partition that has split by fanning it out to its leaves, the descendants that now hold its keys.
 //!
-//! Clients of older versions name only roots, and any client may name a former leaf. So only watches have to follow splits;
-//! for everything else, knowing the leaves saves a hop. Likewise for keys that a client names without knowing their group.
+//! Older clients address only roots, and any client may address a former leaf. Only watches must follow splits; for
+//! other requests, knowing the leaves just saves a hop. The same applies to keys whose group the client does not know.
 //!
 //! - This file routes writes, and the requests between partitions.
 //! - `keys` reads keys of several leaves.
@@ -17,7 +17,6 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::kv;
-use super::transactions::participant;
 use crate::backup::Record;
 use crate::node::context::KvService;
 use crate::rpc::convert;
@@ -27,21 +26,21 @@ use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::{self, executed, restore};
 use crate::rpc::operation::Route;
 use crate::types::expiry::LeaseId;
-use crate::types::{Error, Kind, Layout, PartitionId, Result, Room, Token};
+use crate::types::{Error, Kind, Layout, MemoryPermit, PartitionId, Result, Token};
 
-/// Leaves that are asked at once.
-const AT_ONCE: usize = 64;
+/// Concurrent requests to leaves.
+const MAX_CONCURRENCY: usize = 64;
 
-/// The partition that a request names.
+/// The context of one fanned-out request.
 #[derive(Clone, Copy)]
-struct Named<'a> {
+struct FanOut<'a> {
     service: &'a KvService,
     layout: &'a Layout,
     partition: PartitionId,
     timeout: Duration,
 }
 
-/// Whether a valid request cannot run at the partition that it names.
+/// Whether a valid request cannot run at the partition that it addresses.
 pub(super) fn is_needed(layout: &Layout, partition: PartitionId, route: Route<'_>) -> bool {
     let keys = match route {
         _ if layout.rules.is_empty() => &[],
@@ -52,18 +51,18 @@ pub(super) fn is_needed(layout: &Layout, partition: PartitionId, route: Route<'_
     layout.has_split(partition) || !keys.iter().all(|key| layout.holds(partition, key))
 }
 
-/// Serves a valid request. The answer names the leaves, so that the caller can address them.
+/// Serves a valid request. The response lists the leaves, so that the caller can address them.
 pub(super) async fn run(
     service: &KvService,
     layout: &Layout,
     partition: PartitionId,
     execute: message::Execute,
-    room: Room,
+    permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<message::Executed> {
-    let named = Named { service, layout, partition, timeout };
+    let fan_out = FanOut { service, layout, partition, timeout };
     let leaf = match &execute.operation {
-        // A retry must reach the leaf that has the first answer, although it may have fewer keys.
+        // A retry, even with fewer keys, must reach the leaf that stored the first result.
         Some(Operation::Batch(_) | Operation::BatchExpiring(_)) => {
             let command = [execute.session, execute.sequence].map(u64::to_le_bytes);
             Some(layout.descend(partition, Token::of(command.as_flattened())))
@@ -75,9 +74,9 @@ pub(super) async fn run(
     let result = match (leaf, execute.operation) {
         (Some(leaf), operation) => {
             let execute = message::Execute { operation, ..execute };
-            kv::at_leaf(service, layout, leaf, execute, room, timeout).boxed().await?.result
+            kv::run_at_leaf(service, layout, leaf, execute, permit, timeout).boxed().await?.result
         }
-        (None, Some(operation)) => named.serve(operation, &room).await?,
+        (None, Some(operation)) => fan_out.serve(operation, &permit).await?,
         (None, None) => None,
     };
     let leaves = layout.leaves_of(partition).map(|leaf| leaf.0.into()).collect();
@@ -85,7 +84,11 @@ pub(super) async fn run(
 }
 
 /// Turns a batch into a transaction if some of its keys belong to other leaves than the one that executes it.
-pub(super) fn commit_if_spread(layout: &Layout, leaf: PartitionId, execute: &mut message::Execute) {
+pub(super) fn commit_if_multi_partition(
+    layout: &Layout,
+    leaf: PartitionId,
+    execute: &mut message::Execute,
+) {
     if let Some(Operation::Batch(batch)) = &mut execute.operation
         && (batch.partition != u32::from(leaf.0) || !layout.rules.is_empty())
         && !batch.changes.iter().all(|change| layout.holds(leaf, &change.key))
@@ -96,25 +99,29 @@ pub(super) fn commit_if_spread(layout: &Layout, leaf: PartitionId, execute: &mut
     }
 }
 
-impl<'a> Named<'a> {
-    async fn serve(self, operation: Operation, room: &Room) -> Result<Option<executed::Result>> {
+impl<'a> FanOut<'a> {
+    async fn serve(
+        self,
+        operation: Operation,
+        permit: &MemoryPermit,
+    ) -> Result<Option<executed::Result>> {
         Ok(Some(match operation {
-            Operation::Scan(scan) => executed::Result::Page(self.page(scan, room).await?),
+            Operation::Scan(scan) => executed::Result::Page(self.page(scan, permit).await?),
             Operation::GetMany(many) => executed::Result::Values(self.values(many).await?),
             Operation::Restore(step) => executed::Result::Found(self.restore(step).await?),
             // Reservations only affect fairness, and the caller's next one names the leaves.
             Operation::Reserve(_) => executed::Result::Granted(true),
-            // A deletion count is of one leaf.
+            // Deletion counts are per leaf.
             Operation::Validate(_) => executed::Result::Validated(false),
             Operation::Coordinate(message::Coordinate { step: Some(step) }) => match step {
                 Step::ReadTtls(read) => executed::Result::Ttls(self.ttls(read).await?),
                 Step::Lease(message::LeaseCall { lease, action: Some(Action::Release(_)) }) => {
                     let release = |leaf| convert::lease_call(LeaseId(lease), Action::Release(leaf));
-                    self.at_all(&|leaf| convert::coordinate(release(leaf))).await?;
+                    self.broadcast(&|leaf| convert::coordinate(release(leaf))).await?;
                     executed::Result::Found(true)
                 }
                 Step::Declare(_) | Step::Recall(_) => return Err(Error::sealed()),
-                // A journal position is of one leaf.
+                // Journal positions are per leaf.
                 Step::Subscribe(_) | Step::Poll(_) => return Ok(None),
                 _ => return Err(unexpected()),
             },
@@ -125,14 +132,14 @@ impl<'a> Named<'a> {
     /// Runs operations concurrently, and returns their results in order.
     fn send(self, operations: Vec<Operation>) -> BoxFuture<'a, Result<Vec<executed::Result>>> {
         let sent = stream::iter(operations).map(move |operation| {
-            participant::send(self.service, operation, self.timeout)
+            kv::send(self.service, operation, self.timeout)
                 .map(|executed| executed?.result.ok_or_else(unexpected))
         });
-        sent.buffered(AT_ONCE).try_collect().boxed()
+        sent.buffered(MAX_CONCURRENCY).try_collect().boxed()
     }
 
     /// Runs an operation at every leaf.
-    fn at_all(
+    fn broadcast(
         self,
         operation: &dyn Fn(u32) -> Operation,
     ) -> BoxFuture<'a, Result<Vec<executed::Result>>> {
@@ -140,7 +147,7 @@ impl<'a> Named<'a> {
         self.send(leaves.map(|leaf| operation(leaf.0.into())).collect())
     }
 
-    /// Runs a step of a restore. True if any leaf still takes the backup's keys.
+    /// Runs a step of a restore. True if any leaf still accepts the backup's keys.
     async fn restore(self, request: message::Restore) -> Result<bool> {
         let message::Restore { backup, step, .. } = request;
         let at = |partition, step| Operation::Restore(message::Restore { partition, backup, step });
@@ -158,7 +165,7 @@ impl<'a> Named<'a> {
                     chunks.into_iter().map(|(leaf, chunk)| at(leaf, records(chunk))).collect(),
                 )
             }
-            _ => self.at_all(&|leaf| at(leaf, step.clone())),
+            _ => self.broadcast(&|leaf| at(leaf, step.clone())),
         };
         Ok(sent.await?.contains(&executed::Result::Found(true)))
     }

@@ -7,23 +7,28 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Named, unexpected};
+use super::{FanOut, unexpected};
 use crate::node::service::reads;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::{self, executed};
-use crate::types::{Result, Room};
+use crate::types::{MemoryPermit, Result};
 
-/// The least that a leaf is asked for, in bytes.
-const LEAST_BYTES: usize = 4 * 1024;
+/// Minimum page size requested from a leaf.
+const MIN_PAGE_BYTES: usize = 4 * 1024;
 
-impl Named<'_> {
-    pub(super) async fn page(self, mut scan: message::Scan, room: &Room) -> Result<message::Page> {
+impl FanOut<'_> {
+    pub(super) async fn page(
+        self,
+        mut scan: message::Scan,
+        permit: &MemoryPermit,
+    ) -> Result<message::Page> {
         let span = reads::span(&scan);
         let leaves = self.layout.leaves_of(self.partition).count();
-        let (bytes, mean) = ((span.bytes / leaves).max(LEAST_BYTES), span.pairs.div_ceil(leaves));
-        room.grow((2 * bytes * leaves).saturating_sub(span.bytes))?;
+        let (bytes, mean) =
+            ((span.bytes / leaves).max(MIN_PAGE_BYTES), span.pairs.div_ceil(leaves));
+        permit.grow((2 * bytes * leaves).saturating_sub(span.bytes))?;
         loop {
-            // Without larger values, of which each leaf could otherwise send one.
+            // Omit oversized values, or every leaf could return one.
             let each = message::Scan {
                 pairs: (mean + 2 * mean.isqrt()).min(span.pairs) as u32,
                 bytes: bytes as u32,
@@ -31,26 +36,27 @@ impl Named<'_> {
                 count_only: false,
                 ..scan.clone()
             };
-            let sent = self
-                .at_all(&|partition| Operation::Scan(message::Scan { partition, ..each.clone() }));
+            let sent = self.broadcast(&|partition| {
+                Operation::Scan(message::Scan { partition, ..each.clone() })
+            });
             let mut page = merge(pages(sent.await?)?, span.reverse);
-            let lacks =
+            let lacks_value =
                 |pair: &message::Pair| (1..=span.largest).contains(&(pair.left_out as usize));
-            if let Some(first) = page.pairs.first().filter(|pair| lacks(pair)) {
+            if let Some(first) = page.pairs.first().filter(|pair| lacks_value(pair)) {
                 let more = page.more || page.pairs.len() > 1;
                 let (start, end) =
                     (first.key.clone(), Bytes::from([&first.key[..], &[0]].concat()));
                 let partition = self.layout.leaf_of(&start).0.into();
-                let alone = message::Scan {
+                let single_key = message::Scan {
                     partition,
                     start: start.clone(),
                     end: Some(end.clone()),
                     ..scan.clone()
                 };
-                let found = pages(self.send(vec![Operation::Scan(alone)]).await?)?.pop();
+                let found = pages(self.send(vec![Operation::Scan(single_key)]).await?)?.pop();
                 let found = found.ok_or_else(unexpected)?;
                 if !found.pairs.is_empty() || !more {
-                    room.grow(reads::page_bytes(&found))?;
+                    permit.grow(reads::page_bytes(&found))?;
                     return Ok(message::Page { more, ..found });
                 }
                 // The key has been deleted meanwhile.
@@ -61,7 +67,7 @@ impl Named<'_> {
                 continue;
             }
             let (mut kept, mut bytes) = (0, 0);
-            for pair in page.pairs.iter().take(span.pairs).take_while(|pair| !lacks(pair)) {
+            for pair in page.pairs.iter().take(span.pairs).take_while(|pair| !lacks_value(pair)) {
                 bytes += pair.key.len() + pair.value.len();
                 if bytes > span.bytes && kept > 0 {
                     break;
@@ -86,7 +92,7 @@ fn pages(results: Vec<executed::Result>) -> Result<Vec<message::Page>> {
     results.into_iter().map(page).collect()
 }
 
-/// The pairs that no leaf can have anything before.
+/// Merges the pages, up to the last key that all leaves have covered.
 fn merge(pages: Vec<message::Page>, reverse: bool) -> message::Page {
     let unfinished = pages.iter().filter(|page| page.more);
     let ends = unfinished.filter_map(|page| Some(page.pairs.last()?.key.clone()));

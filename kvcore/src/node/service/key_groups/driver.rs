@@ -1,4 +1,4 @@
-//! Takes the declaration in the metadata through its stages. Any metadata leader can continue it.
+//! Drives a key group declaration through its stages. Any metadata leader can resume it.
 
 use std::time::Duration;
 
@@ -37,23 +37,18 @@ pub(in crate::node) async fn run(service: &KvService) {
 }
 
 async fn advance(service: &KvService, layout: &Layout, declaration: &Declaration) -> Result<()> {
-    let (step, timeout) = (
-        declare::Step::Stage(leaf::encode(declaration)?),
-        service.cluster.timers.for_network(TIMEOUT),
-    );
+    let step = declare::Step::Stage(leaf::encode(declaration)?);
+    let timeout = service.cluster.timers.for_network(TIMEOUT);
     let next = match declaration.stage {
         Stage::Fence => {
             Some(fence(service, layout, step, timeout).await.map_or(Stage::Cancel, Stage::Activate))
         }
         Stage::Cancel | Stage::Activate(_) => {
-            leaf::at_all(service, layout, step, timeout).await.map(|_| None)?
+            leaf::broadcast(service, layout, step, timeout).await.map(|_| None)?
         }
     };
-    service
-        .cluster
-        .decide(&Change::AdvanceDeclaration { id: declaration.id, next }, timeout)
-        .await
-        .map(drop)
+    let change = Change::AdvanceDeclaration { id: declaration.id, next };
+    service.cluster.propose(&change, timeout).await.map(drop)
 }
 
 /// The highest counters of all leaves, unless one could not be fenced.
@@ -63,10 +58,10 @@ async fn fence(
     step: declare::Step,
     timeout: Duration,
 ) -> Option<Counters> {
-    let give_up = Instant::now() + timeout;
+    let give_up_at = Instant::now() + timeout;
     let outcomes = loop {
-        match leaf::at_all(service, layout, step.clone(), timeout).await {
-            Err(error) if error.kind().retryable() && Instant::now() < give_up => {
+        match leaf::broadcast(service, layout, step.clone(), timeout).await {
+            Err(error) if error.kind().retryable() && Instant::now() < give_up_at => {
                 tokio::time::sleep(PAUSE).await
             }
             outcomes => break outcomes.ok()?,

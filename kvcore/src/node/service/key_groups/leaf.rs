@@ -9,32 +9,32 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::node::context::KvService;
-use crate::node::service::transactions::participant;
+use crate::node::service::kv;
 use crate::partition::{Replica, Span};
 use crate::rpc::convert;
 use crate::rpc::message::{self, coordinate::Step, declare, executed};
 use crate::types::coordination::Coordination;
 use crate::types::key_groups::Colocation;
-use crate::types::transaction::behind;
-use crate::types::{Consistency, Error, Kind, Layout, Outcome, Result};
+use crate::types::transaction::prefix_end;
+use crate::types::{Consistency, Error, Layout, Outcome, Result};
 
-/// Leaves that are asked at once.
-const AT_ONCE: usize = 64;
+/// Concurrent requests to leaves.
+const MAX_CONCURRENCY: usize = 64;
 
 pub(super) fn encode(value: &impl Serialize) -> Result<Bytes> {
     postcard::to_stdvec(value).map(Bytes::from).map_err(malformed)
 }
 
 fn malformed(error: postcard::Error) -> Error {
-    Error::new(Kind::InvalidArgument, "a step for key groups is malformed").because(error)
+    Error::invalid_argument("the key group request is malformed").because(error)
 }
 
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(super) async fn send_step<T: DeserializeOwned>(
     service: &KvService,
     step: Step,
     timeout: Duration,
 ) -> Result<T> {
-    match participant::send(service, convert::coordinate(step), timeout).await?.result {
+    match kv::send(service, convert::coordinate(step), timeout).await?.result {
         Some(executed::Result::Participated(answer)) => {
             postcard::from_bytes(&answer).map_err(malformed)
         }
@@ -42,8 +42,8 @@ pub(super) async fn ask<T: DeserializeOwned>(
     }
 }
 
-/// Runs a step at every leaf, also after one has failed, so that an unavailable leaf keeps no other fenced.
-pub(super) async fn at_all(
+/// Runs a step at every leaf, even after a failure, so that an unavailable leaf does not leave others fenced.
+pub(super) async fn broadcast(
     service: &KvService,
     layout: &Layout,
     step: declare::Step,
@@ -53,8 +53,8 @@ pub(super) async fn at_all(
         .leaves()
         .map(|leaf| message::Declare { partition: leaf.0.into(), step: Some(step.clone()) });
     let sent = stream::iter(Vec::from_iter(requests))
-        .map(|request| ask(service, Step::Declare(request), timeout));
-    sent.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await.into_iter().collect()
+        .map(|request| send_step(service, Step::Declare(request), timeout));
+    sent.buffer_unordered(MAX_CONCURRENCY).collect::<Vec<_>>().await.into_iter().collect()
 }
 
 /// Serves a step, as the leader.
@@ -77,10 +77,10 @@ pub(in crate::node::service) async fn serve(
 }
 
 async fn probe(service: &KvService, replica: &Arc<Replica>, rule: Colocation) -> Result<Outcome> {
-    let (start, end) = (rule.prefix.clone(), behind(&rule.prefix));
+    let (start, end) = (rule.prefix.clone(), prefix_end(&rule.prefix));
     let span = Span { start, end, reverse: false, largest: 0, pairs: 1, bytes: 0 };
-    let (moment, _) = replica.moment_for_page(&span, Consistency::Linearizable).await?;
-    if !service.host.reads.scans.read(move || moment.page(&span)).await?.0.is_empty() {
+    let (view, _) = replica.read_view_for_page(&span, Consistency::Linearizable).await?;
+    if !service.host.reads.scans.read(move || view.page(&span)).await?.0.is_empty() {
         return Err(rule.invalid(match rule == Colocation::QUEUES {
             true => "queues need this prefix, and it has keys already; move or delete them, as docs/queues.md describes",
             false => "the prefix has keys already; declare a new prefix and copy them there, as docs/keys.md describes",

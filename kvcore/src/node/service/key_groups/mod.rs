@@ -1,9 +1,9 @@
 //! Key groups on a node. ADR 0027 describes the protocol.
 //!
 //! - `request` checks a user's rule, and waits for its declaration.
-//! - `driver` takes a declaration through its stages, on the metadata leader.
+//! - `driver` drives a declaration through its stages, on the metadata leader.
 //! - `leaf` sends steps to leaves and serves them there.
-//! - `retries` finds the answer to a command that was first applied before its key had a rule.
+//! - `retries` finds the result of a command that was first applied before its key had a rule.
 
 pub(in crate::node) mod driver;
 pub(super) mod leaf;

@@ -28,7 +28,7 @@ pub(in crate::node::service) async fn serve(
             declare(service, Colocation::QUEUES, timeout).await?
         }
         Some(Subject::Queue(_)) => {
-            return Err(Error::new(Kind::InvalidArgument, "the prefix is not that of a queue"));
+            return Err(Error::invalid_argument("the prefix is not that of a queue"));
         }
         None => sync(&service.cluster).await?,
     }
@@ -45,14 +45,14 @@ async fn declare(service: &KvService, rule: Colocation, timeout: Duration) -> Re
         return Ok(());
     }
     state.key_groups.rules.check_new(&rule)?;
-    // A declaration that fails would block the prefix for a moment, and could not name its cause.
+    // Probe first: a failed declaration would block the prefix briefly, and could not report its cause.
     let probe = declare::Step::Probe((&rule).into());
-    if let Err(error) = leaf::at_all(service, state.layout()?, probe, timeout).await {
+    if let Err(error) = leaf::broadcast(service, state.layout()?, probe, timeout).await {
         // Another caller may have declared it meanwhile, and written keys.
         sync(cluster).await?;
         return if is_active(&cluster.state()) { Ok(()) } else { Err(error) };
     }
-    cluster.decide(&Change::BeginDeclaration { rule: rule.clone() }, timeout).await?;
+    cluster.propose(&Change::BeginDeclaration { rule: rule.clone() }, timeout).await?;
     sync(cluster).await?;
     let mut states = cluster.metadata.watch();
     let ended = states

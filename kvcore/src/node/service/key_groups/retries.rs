@@ -1,4 +1,4 @@
-//! Keeps retries exactly-once across a declaration, which routes a key to a leaf that lacks the first answer.
+//! Keeps retries exactly-once across a declaration, which routes a key to a leaf that lacks the first result.
 //!
 //! A batch needs none of this: it names its partition, and runs there even if its keys are elsewhere.
 
@@ -13,8 +13,8 @@ use crate::rpc::operation::{Route, describe_execute};
 use crate::types::queue::JobId;
 use crate::types::{Outcome, PartitionId, Result, SessionId, Token};
 
-/// The answer of the leaf that a command was routed to before its key had a rule, if there is one.
-pub(in crate::node::service) async fn earlier_answer(
+/// The command's stored result, if any, from the leaf that owned its key before the key had a rule.
+pub(in crate::node::service) async fn earlier_result(
     service: &KvService,
     leaf: PartitionId,
     execute: &message::Execute,
@@ -29,7 +29,7 @@ pub(in crate::node::service) async fn earlier_answer(
     let former = key.map(|key| state.table.layout.leaf_at(Token::of(key)));
     let Some(former) = former.filter(|former| *former != leaf) else { return Ok(None) };
     let recall = message::Recall { partition: former.0.into(), session, sequence, not_after_ms };
-    let answer: Option<Outcome> = leaf::ask(service, Step::Recall(recall), timeout).await?;
+    let answer: Option<Outcome> = leaf::send_step(service, Step::Recall(recall), timeout).await?;
     answer.map(|outcome| convert::executed(outcome, state.epoch())).transpose()
 }
 
@@ -47,7 +47,7 @@ fn routing_key(execute: &message::Execute) -> Option<&[u8]> {
     }
 }
 
-/// Serves such a question, as the leader.
+/// Looks up a command's stored result, as the leader.
 pub(in crate::node::service) async fn serve(
     replica: &Replica,
     recall: &message::Recall,

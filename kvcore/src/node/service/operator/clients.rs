@@ -17,11 +17,11 @@ use crate::types::Result;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClientList {
-    /// Those with the most requests.
+    /// The connections with the most requests.
     pub connections: Vec<ClientConnection>,
-    /// The number of all.
+    /// The total number of connections.
     pub total: u64,
-    /// What the report lacks.
+    /// The nodes missing from the report.
     pub coverage: Coverage,
 }
 
@@ -29,7 +29,7 @@ pub struct ClientList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClientConnection {
-    /// `PID@HOST` as a thin client claims it; otherwise the address.
+    /// `PID@HOST` as reported by a thin client; otherwise the address.
     pub client: String,
     /// The source address.
     pub address: String,
@@ -41,7 +41,7 @@ pub struct ClientConnection {
     pub node: String,
     /// The time since it was opened.
     pub age_ms: u64,
-    /// Its requests on keys since then.
+    /// The number of key-value requests that it has sent.
     pub requests: u64,
 }
 
@@ -61,7 +61,7 @@ fn busiest(mut connections: Vec<ClientConnection>, limit: u32) -> Vec<ClientConn
     connections
 }
 
-pub(super) fn local(cluster: &ClusterView, asked: ListClients) -> ClientList {
+pub(super) fn local(cluster: &ClusterView, request: ListClients) -> ClientList {
     let open = cluster.pool.clients();
     let connections = open.iter().filter_map(|connection| {
         let client = connection.client()?;
@@ -76,7 +76,7 @@ pub(super) fn local(cluster: &ClusterView, asked: ListClients) -> ClientList {
         })
     });
     ClientList {
-        connections: busiest(connections.collect(), asked.limit),
+        connections: busiest(connections.collect(), request.limit),
         total: open.len() as u64,
         coverage: Coverage::default(),
     }
@@ -84,13 +84,13 @@ pub(super) fn local(cluster: &ClusterView, asked: ListClients) -> ClientList {
 
 pub(super) async fn merged(
     core: &Core,
-    asked: ListClients,
+    request: ListClients,
     timeout: Duration,
 ) -> Result<ClientList> {
-    let (parts, coverage) = gather::<ClientList>(core, Action::Clients(asked), timeout).await?;
+    let (parts, coverage) = gather::<ClientList>(core, Action::Clients(request), timeout).await?;
     let total = parts.iter().map(|part| part.total).sum();
     let connections = parts.into_iter().flat_map(|part| part.connections).collect();
-    Ok(ClientList { connections: busiest(connections, asked.limit), total, coverage })
+    Ok(ClientList { connections: busiest(connections, request.limit), total, coverage })
 }
 
 pub(super) fn disconnect_local(cluster: &ClusterView, name: &str) -> usize {

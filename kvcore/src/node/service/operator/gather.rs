@@ -1,4 +1,4 @@
-//! Asks all members for their parts of an answer, and reports which nodes and partitions it lacks.
+//! Collects partial reports from all members, and records which nodes and partitions are missing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,19 +8,19 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::at_member;
+use super::query_member;
 use crate::node::admin::ring_status::parse;
 use crate::node::context::Core;
 use crate::rpc::message::operate::Action;
 use crate::types::Result;
 
-/// The part of a request's time that members get. The rest is for merging and replying.
+/// The fraction of the timeout that members get. The rest is for merging and replying.
 const MEMBERS_SHARE: f32 = 0.85;
 /// For how long, and at what interval, a report is collected again while leaders change.
 const RETRY_PERIOD: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a report about the whole cluster lacks.
+/// The nodes and partitions missing from a cluster-wide report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Coverage {
@@ -39,11 +39,11 @@ pub(super) async fn gather<T: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<(Vec<T>, Coverage)> {
     let members = Vec::from_iter(core.cluster.state().active().map(|member| member.node));
-    let asked = members
+    let calls = members
         .iter()
-        .map(|node| at_member(core, *node, action.clone(), timeout.mul_f32(MEMBERS_SHARE)));
+        .map(|node| query_member(core, *node, action.clone(), timeout.mul_f32(MEMBERS_SHARE)));
     let (mut parts, mut coverage, mut failure) = (Vec::new(), Coverage::default(), None);
-    for (node, answer) in members.iter().zip(join_all(asked).await) {
+    for (node, answer) in members.iter().zip(join_all(calls).await) {
         match answer.and_then(|json| parse(&json)) {
             Ok(part) => parts.push(part),
             Err(error) => {
@@ -60,20 +60,20 @@ pub(super) async fn gather<T: DeserializeOwned>(
 
 /// As [`gather`], for an answer from the partitions' leaders. `covered` returns the partitions of a part.
 ///
-/// During a leadership transfer, no member or two may report a partition although all are up. They are then asked again.
+/// During a leadership transfer, zero or two members may report a partition although all are up. It then retries.
 pub(super) async fn gather_from_leaders<T: DeserializeOwned>(
     core: &Core,
     action: Action,
     timeout: Duration,
     covered: fn(&T) -> &[u16],
 ) -> Result<(Vec<T>, Coverage)> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let left = timeout.saturating_sub(began.elapsed());
+        let left = timeout.saturating_sub(started.elapsed());
         let (parts, mut coverage) = gather(core, action.clone(), left).await?;
         coverage.check_partitions(core, parts.iter().flat_map(covered));
         let transient = coverage.partial && coverage.missing_nodes.is_empty();
-        if !transient || began.elapsed() + RETRY_PAUSE >= RETRY_PERIOD.min(timeout / 3) {
+        if !transient || started.elapsed() + RETRY_PAUSE >= RETRY_PERIOD.min(timeout / 3) {
             return Ok((parts, coverage));
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -81,7 +81,7 @@ pub(super) async fn gather_from_leaders<T: DeserializeOwned>(
 }
 
 impl Coverage {
-    /// Notes the partitions that are not exactly once among those reported.
+    /// Records the partitions that were not reported exactly once.
     fn check_partitions<'a>(&mut self, core: &Core, reported: impl Iterator<Item = &'a u16>) {
         let mut missing =
             BTreeSet::from_iter(core.cluster.state().table.iter().map(|(id, _)| id.0));

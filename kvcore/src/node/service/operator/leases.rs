@@ -10,30 +10,30 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::gather::{Coverage, gather_from_leaders};
-use super::{ROWS, rows};
+use super::{MAX_ROWS, rows};
 use crate::node::context::{ClusterView, Core, KvService};
 use crate::node::replicas::usage::{leaders, partitions};
 use crate::node::sampler::KEY_BYTES;
-use crate::node::service::transactions::participant;
+use crate::node::service::kv;
 use crate::rpc::convert;
 use crate::rpc::message::{LeaseIds, ListLeases, lease_call, operate::Action};
 use crate::types::expiry::LeaseId;
 use crate::types::{Error, Kind, Owner, Result};
 
-/// The keys of a lease that are counted in one partition.
-const COUNTED: usize = 100;
+/// Maximum keys counted per lease and partition.
+const MAX_COUNTED_KEYS: usize = 100;
 /// Revocations in flight.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENCY: usize = 64;
 
 /// The live leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LeaseList {
-    /// Those that expire last.
+    /// The leases that expire last.
     pub leases: Vec<LeaseInfo>,
-    /// The number of all that match.
+    /// The total number of matching leases.
     pub total: u64,
-    /// What the report lacks.
+    /// The nodes and partitions missing from the report.
     pub coverage: Coverage,
 }
 
@@ -43,16 +43,16 @@ pub struct LeaseList {
 pub struct LeaseInfo {
     /// Its id.
     pub id: LeaseId,
-    /// The user that was granted it. Without one: the client while it stays connected to the lease's leader, or the id of
-    /// the node whose process it is.
+    /// The user that it was granted to. Without a user: the client, while connected to the lease's leader, or the id
+    /// of the node embedded in the holder's process.
     pub owner: Option<String>,
     /// The TTL that each renewal restarts.
     pub ttl_ms: u64,
     /// The time until it expires.
     pub remaining_ms: u64,
-    /// About how many keys it has, counted up to 100 in each partition.
+    /// Its approximate number of keys, counted up to 100 in each partition.
     pub keys: u64,
-    /// The first 256 bytes of one of them.
+    /// The first 256 bytes of one of its keys.
     pub example_key: Option<Bytes>,
 }
 
@@ -65,12 +65,12 @@ pub(super) struct Part {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Keys {
-    /// For each lease that was asked for: the number of keys, and one of them.
+    /// For each requested lease: the number of keys, and one of them.
     found: Vec<(u64, Option<Bytes>)>,
     partitions: Vec<u16>,
 }
 
-/// The names behind the hashes that leases store.
+/// Maps the owner hashes stored in leases to names.
 fn owners(cluster: &ClusterView) -> BTreeMap<Owner, String> {
     let state = cluster.state();
     let clients =
@@ -86,12 +86,12 @@ fn keep_last(leases: &mut Vec<LeaseInfo>, limit: u32) {
     leases.truncate(rows(limit));
 }
 
-pub(super) fn local(core: &Core, asked: &ListLeases) -> Part {
+pub(super) fn local(core: &Core, request: &ListLeases) -> Part {
     let (replicas, owners) = (leaders(&core.cluster, &core.host), owners(&core.cluster));
-    let wanted = |owner| asked.owner.is_none() || owners.get(&owner) == asked.owner.as_ref();
+    let wanted = |owner| request.owner.is_none() || owners.get(&owner) == request.owner.as_ref();
     let mut part = Part { leases: Vec::new(), total: 0, partitions: partitions(&replicas) };
     for replica in replicas {
-        let (total, leases) = replica.list_leases(&wanted, rows(asked.limit));
+        let (total, leases) = replica.list_leases(&wanted, rows(request.limit));
         part.total += total as u64;
         part.leases.extend(leases.into_iter().map(|(id, state)| LeaseInfo {
             id,
@@ -101,21 +101,21 @@ pub(super) fn local(core: &Core, asked: &ListLeases) -> Part {
             keys: 0,
             example_key: None,
         }));
-        keep_last(&mut part.leases, asked.limit);
+        keep_last(&mut part.leases, request.limit);
     }
     part
 }
 
-pub(super) async fn local_keys(core: &Core, asked: LeaseIds) -> Result<Keys> {
-    let _turn = core.inspecting.lock().await;
-    let mut found = vec![(0_u64, None::<Bytes>); asked.ids.len().min(ROWS)];
+pub(super) async fn local_keys(core: &Core, request: LeaseIds) -> Result<Keys> {
+    let _guard = core.inspecting.lock().await;
+    let mut found = vec![(0_u64, None::<Bytes>); request.ids.len().min(MAX_ROWS)];
     let replicas = leaders(&core.cluster, &core.host);
     let partitions = partitions(&replicas);
     for replica in replicas {
-        let ids = asked.ids.clone();
+        let ids = request.ids.clone();
         let count = move || {
             for (id, (keys, example)) in ids.into_iter().zip(&mut found) {
-                let (count, key) = replica.lease_keys(LeaseId(id), COUNTED)?;
+                let (count, key) = replica.lease_keys(LeaseId(id), MAX_COUNTED_KEYS)?;
                 *keys += count as u64;
                 *example =
                     example.take().or(key.map(|key| key.iter().take(KEY_BYTES).copied().collect()));
@@ -127,10 +127,14 @@ pub(super) async fn local_keys(core: &Core, asked: LeaseIds) -> Result<Keys> {
     Ok(Keys { found, partitions })
 }
 
-pub(super) async fn merged(core: &Core, asked: ListLeases, timeout: Duration) -> Result<LeaseList> {
-    let (deadline, limit) = (Instant::now() + timeout, asked.limit);
+pub(super) async fn merged(
+    core: &Core,
+    request: ListLeases,
+    timeout: Duration,
+) -> Result<LeaseList> {
+    let (deadline, limit) = (Instant::now() + timeout, request.limit);
     let (parts, mut coverage) =
-        gather_from_leaders::<Part>(core, Action::Leases(asked), timeout / 2, |part| {
+        gather_from_leaders::<Part>(core, Action::Leases(request), timeout / 2, |part| {
             &part.partitions
         })
         .await?;
@@ -140,7 +144,7 @@ pub(super) async fn merged(core: &Core, asked: ListLeases, timeout: Duration) ->
     if !leases.is_empty() {
         let ids = LeaseIds { ids: leases.iter().map(|lease| lease.id.0).collect() };
         let left = deadline.saturating_duration_since(Instant::now());
-        let (parts, of_keys) =
+        let (parts, key_coverage) =
             gather_from_leaders::<Keys>(core, Action::LeaseKeys(ids), left, |part| {
                 &part.partitions
             })
@@ -152,28 +156,29 @@ pub(super) async fn merged(core: &Core, asked: ListLeases, timeout: Duration) ->
             }
         }
         if !coverage.partial {
-            coverage = of_keys;
+            coverage = key_coverage;
         }
     }
     Ok(LeaseList { leases, total, coverage })
 }
 
-/// Returns how many were alive, when their keys are gone. It can be repeated after a failure.
-pub(super) async fn revoke(service: &KvService, asked: LeaseIds, timeout: Duration) -> Result<u64> {
-    if asked.ids.len() > ROWS {
+/// Revokes leases and waits until their keys are deleted. Returns how many were alive. Safe to retry.
+pub(super) async fn revoke(
+    service: &KvService,
+    request: LeaseIds,
+    timeout: Duration,
+) -> Result<u64> {
+    if request.ids.len() > MAX_ROWS {
         return Err(Error::new(
             Kind::TooLarge,
             "too many leases in one call; revoke them in parts",
         )
-        .with("limit", ROWS));
+        .with("limit", MAX_ROWS));
     }
-    let calls = stream::iter(asked.ids).map(|id| async move {
+    let calls = stream::iter(request.ids).map(|id| async move {
         let send = |action| {
-            participant::send(
-                service,
-                convert::coordinate(convert::lease_call(LeaseId(id), action)),
-                timeout,
-            )
+            let operation = convert::coordinate(convert::lease_call(LeaseId(id), action));
+            kv::send(service, operation, timeout)
         };
         let alive = match send(lease_call::Action::Describe(true)).await {
             Err(error) if error.kind() == Kind::NotFound => false,
@@ -182,7 +187,7 @@ pub(super) async fn revoke(service: &KvService, asked: LeaseIds, timeout: Durati
         send(lease_call::Action::Revoke(true)).await.map(|_| alive)
     });
     calls
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(MAX_CONCURRENCY)
         .try_fold(0, |sum, alive| std::future::ready(Ok(sum + u64::from(alive))))
         .await
 }

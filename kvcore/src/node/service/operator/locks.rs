@@ -8,21 +8,21 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::gather::{Coverage, gather_from_leaders};
-use super::{ROWS, rows};
+use super::{MAX_ROWS, rows};
 use crate::node::context::{Core, KvService};
 use crate::node::replicas::usage::{leaders, partitions};
-use crate::node::service::transactions::participant;
+use crate::node::service::kv;
 use crate::partition::{Expires, Replica, Span};
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, operate::Action};
 use crate::types::expiry::{ELECTIONS, Fence, LOCKS};
 use crate::types::holder::HolderRecord;
-use crate::types::transaction::behind;
+use crate::types::transaction::prefix_end;
 use crate::types::{Consistency, Error, Kind, Result, Revision, limits};
 
-/// A larger value is no holder's record.
+/// Maximum size of a holder record.
 const RECORD_BYTES: usize = 2048;
-/// Longer names are cut.
+/// Longer names are truncated.
 const NAME_BYTES: usize = 1024;
 
 /// The deadline of the command that breaks a lock.
@@ -32,11 +32,11 @@ const SESSION_MS: u64 = 60_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LockList {
-    /// Those with the most waiters, and then the oldest.
+    /// The locks with the most waiters first, then the oldest.
     pub locks: Vec<LockInfo>,
     /// Whether there are more. Only the first 1,000 of a partition are considered.
     pub more: bool,
-    /// What the report lacks.
+    /// The nodes and partitions missing from the report.
     pub coverage: Coverage,
 }
 
@@ -50,17 +50,17 @@ pub struct LockInfo {
     pub election: bool,
     /// The holder's fencing token.
     pub token: Revision,
-    /// The holder's host. An election has none, nor has a lock of an older client.
+    /// The holder's host; `None` for an election, or a lock of an older client.
     pub host: Option<String>,
     /// The holder's process id.
     pub pid: Option<u32>,
-    /// The label that the holder gave.
+    /// The holder's label.
     pub label: Option<String>,
-    /// For how long it has been held at least. A new or restarted replica counts from the first renewal that it sees.
+    /// A lower bound on the time held. A new or restarted replica counts from the first renewal that it sees.
     pub age_ms: Option<u64>,
     /// The time until it expires, unless it is renewed.
     pub remaining_ms: Option<u64>,
-    /// The requests that wait for it now.
+    /// The number of waiting requests.
     pub waiters: u64,
 }
 
@@ -77,15 +77,15 @@ fn keep_first(locks: &mut Vec<LockInfo>, limit: u32) -> bool {
     locks.drain(rows(limit).min(locks.len())..).count() > 0
 }
 
-pub(super) async fn local(core: &Core, asked: message::ListLocks) -> Result<Part> {
-    let _turn = core.inspecting.lock().await;
+pub(super) async fn local(core: &Core, request: message::ListLocks) -> Result<Part> {
+    let _guard = core.inspecting.lock().await;
     let replicas = leaders(&core.cluster, &core.host);
     let mut part = Part { locks: Vec::new(), more: false, partitions: partitions(&replicas) };
     for replica in replicas {
         for kind in [LOCKS, ELECTIONS] {
-            let (locks, more) = read(core, replica.clone(), kind, &asked.prefix).await?;
+            let (locks, more) = read(core, replica.clone(), kind, &request.prefix).await?;
             part.locks.extend(locks);
-            part.more |= more | keep_first(&mut part.locks, asked.limit);
+            part.more |= more | keep_first(&mut part.locks, request.limit);
         }
     }
     Ok(part)
@@ -99,20 +99,20 @@ async fn read(
 ) -> Result<(Vec<LockInfo>, bool)> {
     let start = Bytes::from([kind, prefix].concat());
     let span = Span {
-        end: behind(&start),
+        end: prefix_end(&start),
         start,
         reverse: false,
         largest: RECORD_BYTES,
-        pairs: ROWS,
+        pairs: MAX_ROWS,
         bytes: limits::PAGE_BYTES,
     };
-    let (moment, _) = replica.moment_for_page(&span, Consistency::Stale).await?;
+    let (view, _) = replica.read_view_for_page(&span, Consistency::Stale).await?;
     let read = move || {
-        let (pairs, more) = moment.page(&span)?;
+        let (pairs, more) = view.page(&span)?;
         let locks = pairs.into_iter().map(|pair| {
             let holder =
                 serde_json::from_slice::<HolderRecord>(&pair.value).ok().filter(|_| kind == LOCKS);
-            let remaining = match moment.expiry(&pair.key)? {
+            let remaining = match view.expiry(&pair.key)? {
                 Some((_, Some(Expires::At(deadline)))) => Some(replica.time_until(deadline)),
                 _ => None,
             };
@@ -135,45 +135,44 @@ async fn read(
 
 pub(super) async fn merged(
     core: &Core,
-    asked: message::ListLocks,
+    request: message::ListLocks,
     timeout: Duration,
 ) -> Result<LockList> {
-    core.options.limits.check_prefix(&asked.prefix)?;
+    core.options.limits.check_prefix(&request.prefix)?;
     let (parts, coverage) =
-        gather_from_leaders::<Part>(core, Action::Locks(asked.clone()), timeout, |part| {
+        gather_from_leaders::<Part>(core, Action::Locks(request.clone()), timeout, |part| {
             &part.partitions
         })
         .await?;
     let more = parts.iter().any(|part| part.more);
     let mut locks = Vec::from_iter(parts.into_iter().flat_map(|part| part.locks));
-    let more = more | keep_first(&mut locks, asked.limit);
+    let more = more | keep_first(&mut locks, request.limit);
     Ok(LockList { locks, more, coverage })
 }
 
-/// Releases a lock if it still has the token. Returns whether it had.
+/// Releases a lock if its fencing token matches. Returns whether it did.
 pub(super) async fn release(
     service: &KvService,
-    asked: message::BreakLock,
+    request: message::BreakLock,
     timeout: Duration,
 ) -> Result<bool> {
-    if !Fence::is_lock_key(&asked.key) || asked.token == 0 {
-        return Err(Error::new(
-            Kind::InvalidArgument,
+    if !Fence::is_lock_key(&request.key) || request.token == 0 {
+        return Err(Error::invalid_argument(
             "this is not the key and the token of a lock; see `distkv locks`",
         ));
     }
-    let delete = message::Delete { key: asked.key, if_revision: Some(asked.token) };
+    let delete = message::Delete { key: request.key, if_revision: Some(request.token) };
     let send = |now_ms: u64| {
         let execute = message::Execute {
-            session: service.seam.entropy.next_u64().max(1),
+            session: service.env.entropy.next_u64().max(1),
             sequence: 1,
             not_after_ms: now_ms.saturating_add(SESSION_MS),
             operation: Some(execute::Operation::Delete(delete.clone())),
             ..message::Execute::default()
         };
-        participant::send_execute(service, execute, timeout)
+        kv::send_execute(service, execute, timeout)
     };
-    let mut deleted = send(service.seam.clock.wall_ms()).await;
+    let mut deleted = send(service.env.clock.wall_ms()).await;
     // The partition's log time may be far from this node's clock.
     if let Some(log_time_ms) = deleted.as_ref().err().and_then(Error::log_time_ms) {
         deleted = send(log_time_ms).await;

@@ -1,6 +1,6 @@
 //! The queries and actions of operators. ADR 0029 gives the reasons for their design.
 //!
-//! - `gather` asks every member for its part of an answer, and notes what is missing.
+//! - `gather` collects each member's part of a report, and records what is missing.
 //! - `usage`, `top`, `clients`, `leases` and `locks` each define a report, a node's part of it and how parts are merged.
 //! - `quotas` lists the quotas.
 //!
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::kv;
+use super::forwarding;
 use crate::metadata::Change;
 use crate::node::admin::access::commit_everywhere;
 use crate::node::admin::ring_status::json;
@@ -28,8 +28,8 @@ use crate::node::context::Core;
 use crate::rpc::message::{self, operate::Action};
 use crate::types::{Error, Kind, NodeId, Result};
 
-/// The most rows of a report.
-const ROWS: usize = 1000;
+/// Maximum rows in a report.
+const MAX_ROWS: usize = 1000;
 
 pub(super) async fn serve(
     core: &Core,
@@ -42,50 +42,41 @@ pub(super) async fn serve(
     let action = request.action.ok_or_else(unknown)?;
     let json = match request.local {
         true => local(core, action).await?,
-        false => whole(core, action, timeout).await?,
+        false => cluster_wide(core, action, timeout).await?,
     };
     Ok(message::Operated { json })
 }
 
-async fn whole(core: &Core, action: Action, timeout: Duration) -> Result<Bytes> {
+async fn cluster_wide(core: &Core, action: Action, timeout: Duration) -> Result<Bytes> {
     match action {
-        Action::Usage(asked) => json(&usage::merged(core, asked, timeout).await?),
-        Action::Sample(asked) => json(&top::merged(core, asked, timeout).await?),
-        Action::Clients(asked) => json(&clients::merged(core, asked, timeout).await?),
+        Action::Usage(request) => json(&usage::merged(core, request, timeout).await?),
+        Action::Sample(request) => json(&top::merged(core, request, timeout).await?),
+        Action::Clients(request) => json(&clients::merged(core, request, timeout).await?),
         Action::Disconnect(name) => json(&clients::disconnect(core, name, timeout).await?),
-        Action::Leases(asked) => json(&leases::merged(core, asked, timeout).await?),
-        Action::RevokeLeases(asked) => json(&leases::revoke(&core.service, asked, timeout).await?),
-        Action::Locks(asked) => json(&locks::merged(core, asked, timeout).await?),
-        Action::BreakLock(asked) => json(&locks::release(&core.service, asked, timeout).await?),
+        Action::Leases(request) => json(&leases::merged(core, request, timeout).await?),
+        Action::RevokeLeases(request) => {
+            json(&leases::revoke(&core.service, request, timeout).await?)
+        }
+        Action::Locks(request) => json(&locks::merged(core, request, timeout).await?),
+        Action::BreakLock(request) => json(&locks::release(&core.service, request, timeout).await?),
         Action::Compact(node) | Action::Compaction(node) => {
-            at_member(core, NodeId(node), action, timeout).await
+            query_member(core, NodeId(node), action, timeout).await
         }
         Action::ListQuotas(_) => json(&quotas::list(core)),
-        Action::RateQuota(message::SetRateQuota { user, per_second }) => json(
-            &commit_everywhere(&core.cluster, &Change::RateQuota { user, per_second }, timeout)
-                .await?,
-        ),
+        Action::RateQuota(message::SetRateQuota { user, per_second }) => {
+            let change = Change::RateQuota { user, per_second };
+            json(&commit_everywhere(&core.cluster, &change, timeout).await?)
+        }
         Action::SizeQuota(message::SetSizeQuota { prefix, bytes }) => {
             core.options.limits.check_prefix(&prefix)?;
-            json(
-                &commit_everywhere(
-                    &core.cluster,
-                    &Change::SizeQuota { prefix: prefix.into(), bytes },
-                    timeout,
-                )
-                .await?,
-            )
+            let change = Change::SizeQuota { prefix: prefix.into(), bytes };
+            json(&commit_everywhere(&core.cluster, &change, timeout).await?)
         }
         Action::BackupDone(created_ms) => {
             // A time in the future would silence the alert about old backups.
             let created_ms = created_ms.min(core.cluster.pool.time().now_ms());
-            json(
-                &core
-                    .cluster
-                    .decide(&Change::BackupDone { created_ms }, timeout)
-                    .await
-                    .map(drop)?,
-            )
+            core.cluster.propose(&Change::BackupDone { created_ms }, timeout).await?;
+            json(&())
         }
         Action::RestorePrefix(_) => json(&()),
         Action::LeaseKeys(_) => local(core, action).await,
@@ -94,24 +85,24 @@ async fn whole(core: &Core, action: Action, timeout: Duration) -> Result<Bytes> 
 
 async fn local(core: &Core, action: Action) -> Result<Bytes> {
     match action {
-        Action::Usage(asked) => json(&usage::local(core, asked).await?),
-        Action::Sample(asked) => json(&top::local(core, asked).await?),
-        Action::Clients(asked) => json(&clients::local(&core.cluster, asked)),
+        Action::Usage(request) => json(&usage::local(core, request).await?),
+        Action::Sample(request) => json(&top::local(core, request).await?),
+        Action::Clients(request) => json(&clients::local(&core.cluster, request)),
         Action::Disconnect(name) => json(&clients::disconnect_local(&core.cluster, &name)),
-        Action::Leases(asked) => json(&leases::local(core, &asked)),
-        Action::LeaseKeys(asked) => json(&leases::local_keys(core, asked).await?),
-        Action::Locks(asked) => json(&locks::local(core, asked).await?),
+        Action::Leases(request) => json(&leases::local(core, &request)),
+        Action::LeaseKeys(request) => json(&leases::local_keys(core, request).await?),
+        Action::Locks(request) => json(&locks::local(core, request).await?),
         Action::Compact(_) => {
             core.compaction.start();
             json(&core.compaction.status())
         }
         Action::Compaction(_) => json(&core.compaction.status()),
-        _ => Err(Error::new(Kind::InvalidArgument, "the request has no local form")),
+        _ => Err(Error::invalid_argument("the request has no local form")),
     }
 }
 
-/// One member's part of an answer.
-fn at_member(
+/// Fetches one member's part of a report.
+fn query_member(
     core: &Core,
     node: NodeId,
     action: Action,
@@ -119,17 +110,19 @@ fn at_member(
 ) -> BoxFuture<'_, Result<Bytes>> {
     let answer = async move {
         if node == core.cluster.node {
-            let late = |_| {
+            let timed_out = |_| {
                 Err(Error::new(Kind::Timeout, "timed out collecting the report; raise the timeout"))
             };
-            return tokio::time::timeout(timeout, local(core, action)).await.unwrap_or_else(late);
+            return tokio::time::timeout(timeout, local(core, action))
+                .await
+                .unwrap_or_else(timed_out);
         }
         if !core.cluster.state().members.contains_key(&node) {
             return Err(Error::new(Kind::NotFound, "no such member").with("node", node));
         }
         let request = message::Operate { local: true, action: Some(action) };
-        let reply =
-            core.cluster.pool.node(node).call(request.into(), timeout).await.map_err(kv::ending)?;
+        let reply = core.cluster.pool.node(node).call(request.into(), timeout).await;
+        let reply = reply.map_err(forwarding::closed_to_unavailable)?;
         Ok(message::Operated::try_from(reply)?.json)
     };
     answer.boxed()
@@ -137,5 +130,5 @@ fn at_member(
 
 /// The number of rows for a requested limit.
 fn rows(limit: u32) -> usize {
-    ROWS.min(limit as usize)
+    MAX_ROWS.min(limit as usize)
 }

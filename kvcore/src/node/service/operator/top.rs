@@ -7,10 +7,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::gather::{Coverage, gather};
-use super::{ROWS, rows};
+use super::{MAX_ROWS, rows};
 use crate::node::context::Core;
 use crate::rpc::message::{SampleRequests, operate::Action};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Result};
 
 const PERIODS_MS: std::ops::RangeInclusive<u32> = 100..=60_000;
 
@@ -26,7 +26,7 @@ pub struct Top {
     pub clients: Vec<BusyCaller>,
     /// The busiest keys.
     pub keys: Vec<BusyKey>,
-    /// What the report lacks.
+    /// The nodes missing from the report.
     pub coverage: Coverage,
 }
 
@@ -99,14 +99,11 @@ fn largest<T>(all: impl Iterator<Item = T>, rows: usize, rate: fn(&T) -> f64) ->
     all
 }
 
-pub(super) async fn local(core: &Core, asked: SampleRequests) -> Result<Top> {
-    if !PERIODS_MS.contains(&asked.duration_ms) {
-        return Err(Error::new(
-            Kind::InvalidArgument,
-            "the period of a sample must be 0.1 to 60 seconds",
-        ));
+pub(super) async fn local(core: &Core, request: SampleRequests) -> Result<Top> {
+    if !PERIODS_MS.contains(&request.duration_ms) {
+        return Err(Error::invalid_argument("the period of a sample must be 0.1 to 60 seconds"));
     }
-    let period = Duration::from_millis(asked.duration_ms.into());
+    let period = Duration::from_millis(request.duration_ms.into());
     let sample = core.sampler.take(period).await?;
     let mut sums = Sums { all: sample.seen as f64 / period.as_secs_f64(), ..Sums::default() };
     let (rate, mut names) = (sums.all / sample.kept.len().max(1) as f64, BTreeMap::new());
@@ -124,11 +121,11 @@ pub(super) async fn local(core: &Core, asked: SampleRequests) -> Result<Top> {
         }
     }
     // More rows than wanted, because a caller's operations are spread over the nodes.
-    Ok(sums.into_top(ROWS.min(10 * rows(asked.limit)), Coverage::default()))
+    Ok(sums.into_top(MAX_ROWS.min(10 * rows(request.limit)), Coverage::default()))
 }
 
-pub(super) async fn merged(core: &Core, asked: SampleRequests, timeout: Duration) -> Result<Top> {
-    let (parts, coverage) = gather::<Top>(core, Action::Sample(asked), timeout).await?;
+pub(super) async fn merged(core: &Core, request: SampleRequests, timeout: Duration) -> Result<Top> {
+    let (parts, coverage) = gather::<Top>(core, Action::Sample(request), timeout).await?;
     let mut sums = Sums::default();
     for part in parts {
         sums.all += part.per_second;
@@ -141,5 +138,5 @@ pub(super) async fn merged(core: &Core, asked: SampleRequests, timeout: Duration
             .into_iter()
             .for_each(|it| sums.add_key(it.key, it.reads_per_second, it.writes_per_second));
     }
-    Ok(sums.into_top(rows(asked.limit), coverage))
+    Ok(sums.into_top(rows(request.limit), coverage))
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::gather::{Coverage, gather_from_leaders};
-use super::{ROWS, rows};
+use super::{MAX_ROWS, rows};
 use crate::node::context::Core;
 use crate::node::replicas::usage::{leaders, measure, partitions};
 use crate::partition::{Amount, Breakdown};
@@ -20,13 +20,13 @@ use crate::types::Result;
 pub struct Usage {
     /// The largest sub-prefixes, by bytes. The prefix itself stands for the keys without a further separator.
     pub prefixes: Vec<PrefixUsage>,
-    /// What is not in that list.
+    /// The usage outside the listed sub-prefixes.
     pub other: Amount,
-    /// All of it.
+    /// The total usage.
     pub total: Amount,
     /// Whether there were too many keys or sub-prefixes for exact figures.
     pub estimated: bool,
-    /// What the report lacks.
+    /// The nodes and partitions missing from the report.
     pub coverage: Coverage,
 }
 
@@ -48,11 +48,12 @@ pub(super) struct Part {
     partitions: Vec<u16>,
 }
 
-pub(super) async fn local(core: &Core, asked: MeasureUsage) -> Result<Part> {
-    let _turn = core.inspecting.lock().await;
-    let (replicas, separator) = (leaders(&core.cluster, &core.host), Some(asked.separator as u8));
-    let mut found = measure(&core.cluster, &core.host, &replicas, asked.prefix, separator).await?;
-    let estimated = found.keep_largest(ROWS) | found.estimated;
+pub(super) async fn local(core: &Core, request: MeasureUsage) -> Result<Part> {
+    let _guard = core.inspecting.lock().await;
+    let (replicas, separator) = (leaders(&core.cluster, &core.host), Some(request.separator as u8));
+    let mut found =
+        measure(&core.cluster, &core.host, &replicas, request.prefix, separator).await?;
+    let estimated = found.keep_largest(MAX_ROWS) | found.estimated;
     Ok(Part {
         named: found.named.into_iter().collect(),
         other: found.other,
@@ -61,10 +62,10 @@ pub(super) async fn local(core: &Core, asked: MeasureUsage) -> Result<Part> {
     })
 }
 
-pub(super) async fn merged(core: &Core, asked: MeasureUsage, timeout: Duration) -> Result<Usage> {
-    core.options.limits.check_prefix(&asked.prefix)?;
+pub(super) async fn merged(core: &Core, request: MeasureUsage, timeout: Duration) -> Result<Usage> {
+    core.options.limits.check_prefix(&request.prefix)?;
     let (parts, coverage) =
-        gather_from_leaders::<Part>(core, Action::Usage(asked.clone()), timeout, |part| {
+        gather_from_leaders::<Part>(core, Action::Usage(request.clone()), timeout, |part| {
             &part.partitions
         })
         .await?;
@@ -74,9 +75,9 @@ pub(super) async fn merged(core: &Core, asked: MeasureUsage, timeout: Duration) 
         all.other += part.other;
         all.estimated |= part.estimated;
     }
-    all.keep_largest(rows(asked.limit));
+    all.keep_largest(rows(request.limit));
     let row = |(name, amount): (&Vec<u8>, &Amount)| PrefixUsage {
-        prefix: [&asked.prefix[..], name].concat().into(),
+        prefix: [&request.prefix[..], name].concat().into(),
         amount: *amount,
     };
     let mut prefixes = Vec::from_iter(all.named.iter().map(row));

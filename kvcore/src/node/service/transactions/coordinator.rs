@@ -1,7 +1,7 @@
 //! Runs a commit at the leader of its home partition.
 //!
-//! The other partitions prepare first. Then one command at home checks, writes and decides, so the home partition takes
-//! no locks. That command also consults the client's session, which makes the commit apply once however often it is tried.
+//! The other partitions prepare first. Then one command in the home partition checks, writes and decides, so it takes
+//! no locks there. That command also consults the client's session, so a retried commit applies only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::{participant, trace_step};
 use crate::node::context::KvService;
 use crate::node::outbox::Outbox;
 use crate::node::service::coordination::leases;
+use crate::node::service::kv;
 use crate::node::service::replica_checks::admit_part;
 use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
@@ -22,20 +23,21 @@ use crate::types::command::Written;
 use crate::types::queue::{JobId, JobState, Phase};
 use crate::types::transaction::{AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
 use crate::types::{
-    Change, Command, Error, Kind, Layout, Mutation, Outcome, PartitionId, Result, Room, limits,
+    Change, Command, Error, Kind, Layout, MemoryPermit, Mutation, Outcome, PartitionId, Result,
+    limits,
 };
 
-/// Partitions that are asked at once.
-const AT_ONCE: usize = 64;
+/// Concurrent requests to participants.
+const MAX_CONCURRENCY: usize = 64;
 /// The longest wait for a participant's vote. Other participants hold their locks meanwhile.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Each so many bytes of a transaction add a second to that.
+/// The vote timeout grows with the transaction's size at this rate.
 const BYTES_PER_SECOND: usize = 256 * 1024;
 /// The wait for the other votes after a negative one. Aborting at once could overtake a Prepare and leave it to the sweep.
-const LATE_VOTES: Duration = Duration::from_millis(100);
-/// The pause between attempts doubles from the first to the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(32);
+const LATE_VOTE_TIMEOUT: Duration = Duration::from_millis(100);
+/// Bounds of the exponential backoff between attempts.
+const MIN_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(32);
 /// The longest wait for reservations to be released. They expire anyway.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -49,15 +51,15 @@ struct Coordinator<'a> {
     /// The partition of each write.
     placement: Vec<PartitionId>,
     priority: Priority,
-    held: Arc<(Room, Option<Room>)>,
-    /// Announces the current attempt's writes under leases.
+    held: Arc<(MemoryPermit, Option<MemoryPermit>)>,
+    /// Guards for the current attempt's writes under leases.
     attaching: Arc<Vec<Attaching>>,
     deadline: Instant,
-    /// The partitions at which an attempt met a lock or a reservation.
+    /// The partitions at which an attempt was blocked by a lock or a reservation.
     contended: BTreeSet<PartitionId>,
 }
 
-/// Commits a transaction, and retries while it meets locks, for up to half of the timeout.
+/// Commits a transaction, and retries on lock contention for up to half of the timeout.
 ///
 /// # Errors
 /// `Unavailable` if a partition could not prepare; `StorageFull`, `Overloaded`, `Timeout`. Refusals are outcomes.
@@ -66,51 +68,51 @@ pub(super) async fn commit(
     layout: &Layout,
     replica: &Replica,
     mut command: Command,
-    room: Room,
+    permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<Outcome> {
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let copies = part.range_weight(layout);
     limits::check_transaction_range_bytes(copies)?;
-    room.grow(copies)?;
+    permit.grow(copies)?;
     let placement = part.writes.iter().map(|write| layout.leaf_of(write.key()));
     let (placement, mut others) = (placement.collect(), part.split(layout));
     *part = others.remove(&replica.partition()).unwrap_or_default();
     // A client makes its own commits exempt from reservations, but not its batches.
-    let exempt_at = priority.is_none().then(|| begun + timeout / 4);
+    let exempt_at = priority.is_none().then(|| started + timeout / 4);
     let priority = priority.unwrap_or_else(|| replica.new_priority());
     let mut coordinator = Coordinator {
         service,
         layout,
         replica,
-        held: Arc::new((room, admit_part(&service.disk, part)?)),
+        held: Arc::new((permit, admit_part(&service.disk, part)?)),
         priority,
         command,
         others,
         placement,
         attaching: Arc::default(),
         // Early enough to report that a vote is missing, which means that nothing was applied.
-        deadline: begun + timeout.mul_f32(0.9),
+        deadline: started + timeout.mul_f32(0.9),
         contended: BTreeSet::new(),
     };
-    replica.admit_ttls(&coordinator.command.mutation).await?;
-    let (mut pause, mut reserved) = (FIRST_PAUSE, service.outbox.reserved(coordinator.priority));
+    replica.sweeper.admit_ttls(&coordinator.command.mutation).await?;
+    let (mut pause, mut reserved) = (MIN_BACKOFF, service.outbox.reserved(coordinator.priority));
     let outcome = loop {
         let outcome = coordinator.attempt().await;
-        let left = (timeout / 2).saturating_sub(begun.elapsed());
+        let left = (timeout / 2).saturating_sub(started.elapsed());
         if !matches!(outcome, Ok(Outcome::Contended)) || left.is_zero() {
             break outcome;
         }
         service.outbox.contended.fetch_add(1, Ordering::Relaxed);
         reserved.partitions.extend(&coordinator.contended);
-        // The wait counts towards the pause, because pausing in its turn would delay all who are behind it.
+        // The wait counts towards the backoff: sleeping at the head of the queue would delay all other waiters.
         let next_attempt = Instant::now() + pause.min(left / 4);
         coordinator.reserve(true, left.min(2 * TURN_WAIT)).await;
         tokio::time::sleep_until(next_attempt).await;
-        pause = LONGEST_PAUSE.min(2 * pause);
+        pause = MAX_BACKOFF.min(2 * pause);
         if exempt_at.is_some_and(|at| at <= Instant::now()) {
             coordinator.priority = priority.exempt();
         }
@@ -140,7 +142,7 @@ impl Coordinator<'_> {
                 .unwrap_or_else(|_| Err(Error::new(Kind::Timeout, "timed out checking a lease")));
             match attached.map_err(not_applied)? {
                 Some(guards) => self.attaching = Arc::new(guards),
-                // An earlier try of this commit may have applied, so the session must be asked.
+                // An earlier try of this commit may have applied, so the session must be checked.
                 None => {
                     return self
                         .decide(Some(Votes::CheckFailed { check: LEASE_CHECK, revision: None }))
@@ -170,7 +172,7 @@ impl Coordinator<'_> {
             Some(Votes::CheckFailed { check, revision }) if self.placement.is_empty() => {
                 return Ok(Outcome::CheckFailed { check, revision });
             }
-            // An earlier try of this commit may be what changed the key, so the session must be asked.
+            // An earlier try of this commit may be what changed the key, so the session must be checked.
             Some(failed @ Votes::CheckFailed { .. }) => {
                 drop(cleanup);
                 return self.decide(Some(failed)).await;
@@ -206,9 +208,9 @@ impl Coordinator<'_> {
             (self.service, self.service.cluster.timers.for_network(VOTE_TIMEOUT));
         let timeout = longest.min(self.left() / 2);
         let resolve = &Mutation::Complete { steps: vec![Step::Resolve { attempt, commit: true }] };
-        let resolved = stream::iter(queues).for_each_concurrent(AT_ONCE, |to| async move {
-            while participant::ask(service, to, resolve, None, timeout).await.is_err() {
-                tokio::time::sleep(LONGEST_PAUSE).await;
+        let resolved = stream::iter(queues).for_each_concurrent(MAX_CONCURRENCY, |to| async move {
+            while participant::send_step(service, to, resolve, None, timeout).await.is_err() {
+                tokio::time::sleep(MAX_BACKOFF).await;
             }
         });
         drop(tokio::time::timeout(timeout, Box::pin(resolved)).await);
@@ -224,20 +226,20 @@ impl Coordinator<'_> {
         let seconds = self.others.values().map(Part::weight).sum::<usize>() / BYTES_PER_SECOND;
         let longest =
             service.cluster.timers.for_network(VOTE_TIMEOUT) + Duration::from_secs(seconds as u64);
-        let asked = self.others.clone().into_iter().map(|(to, part)| async move {
+        let prepares = self.others.clone().into_iter().map(|(to, part)| async move {
             let timeout = deadline.saturating_duration_since(Instant::now()).min(longest);
             let prepare = Mutation::Prepare { attempt, part };
-            (to, participant::ask(service, to, &prepare, priority, timeout).await)
+            (to, participant::send_step(service, to, &prepare, priority, timeout).await)
         });
-        let mut votes = stream::iter(asked).buffer_unordered(AT_ONCE);
+        let mut votes = stream::iter(prepares).buffer_unordered(MAX_CONCURRENCY);
         let mut results = BTreeMap::<PartitionId, std::vec::IntoIter<Written>>::new();
         let (mut failed, mut unavailable, mut contended) = (BTreeMap::new(), None, false);
-        let mut give_up = None;
+        let mut give_up_at = None;
         loop {
             if contended || !failed.is_empty() || unavailable.is_some() {
-                give_up.get_or_insert_with(|| Instant::now() + LATE_VOTES);
+                give_up_at.get_or_insert_with(|| Instant::now() + LATE_VOTE_TIMEOUT);
             }
-            let next = match give_up {
+            let next = match give_up_at {
                 Some(at) => tokio::time::timeout_at(at, votes.next()).await.ok().flatten(),
                 None => votes.next().await,
             };
@@ -264,7 +266,7 @@ impl Coordinator<'_> {
         }
         if let Some((check, revision)) = failed.pop_first() {
             if revision.is_none() {
-                // With outdated rules, a leaf was not told which keys its range may have.
+                // With outdated rules, a leaf's range check may have lacked some expected keys.
                 self.replica.check_rules(&self.layout.rules)?;
             }
             return Ok(Some(Votes::CheckFailed { check, revision }));
@@ -279,18 +281,18 @@ impl Coordinator<'_> {
         }))
     }
 
-    /// Logs the decision at home.
-    async fn decide(&mut self, with: Option<Votes>) -> Result<Outcome> {
+    /// Logs the decision in the home partition.
+    async fn decide(&mut self, collected: Option<Votes>) -> Result<Outcome> {
         let mut command = self.command.clone();
         if let Mutation::Commit { part, votes, .. } = &mut command.mutation {
-            if matches!(with, Some(Votes::CheckFailed { .. })) {
+            if matches!(collected, Some(Votes::CheckFailed { .. })) {
                 // The key is not evaluated. It keeps the failure out of the session if a new rule has changed the home.
                 *part = Part::new(
                     part.writes.first().map(|it| Check::absent(it.key().clone())),
                     Vec::new(),
                 );
             }
-            *votes = with.map(Box::new);
+            *votes = collected.map(Box::new);
         }
         let held = Box::new((self.held.clone(), self.attaching.clone()));
         let outcome = self.replica.try_write(command, self.priority, held).await?;
@@ -300,19 +302,20 @@ impl Coordinator<'_> {
         Ok(outcome)
     }
 
-    /// Waits for this transaction's turn at the contended partitions, or gives it up. Failures only cost fairness.
+    /// Waits for a reservation at the contended partitions, or releases it. Failures only affect fairness.
     async fn reserve(&self, wanted: bool, timeout: Duration) {
         let Mutation::Commit { part: own, .. } = &self.command.mutation else { return };
-        let (service, nothing) = (self.service, Part::default());
+        let (service, empty) = (self.service, Part::default());
         let requests: Vec<_> = (self.contended.iter())
             .map(|to| {
-                let part = if wanted { self.others.get(to).unwrap_or(own) } else { &nothing };
+                let part = if wanted { self.others.get(to).unwrap_or(own) } else { &empty };
                 convert::reserve(*to, part, self.priority, TURN_WAIT)
             })
             .collect();
-        let sent = stream::iter(requests).for_each_concurrent(AT_ONCE, |request| async move {
-            drop(participant::send(service, request, timeout).await);
-        });
+        let sent =
+            stream::iter(requests).for_each_concurrent(MAX_CONCURRENCY, |request| async move {
+                drop(kv::send(service, request, timeout).await);
+            });
         drop(tokio::time::timeout(timeout, sent).await);
     }
 }
@@ -326,7 +329,7 @@ fn adds_job(part: &Part) -> bool {
     })
 }
 
-/// A participant's failure. Whether or not it has prepared, the attempt will not commit.
+/// Converts a participant's failure. Whether or not it has prepared, the attempt will not commit.
 fn not_applied(error: Error) -> Error {
     match error.kind() {
         Kind::StorageFull | Kind::Overloaded | Kind::TooLarge | Kind::Corruption => error,
@@ -344,7 +347,7 @@ enum State {
     Committed,
 }
 
-/// Queues the steps that release the participants when an attempt ends, also if its request is cancelled.
+/// Queues the steps that release the participants when an attempt ends, even if its request is cancelled.
 struct Cleanup<'a> {
     outbox: &'a Outbox,
     running: Option<Coordinating>,

@@ -6,7 +6,7 @@
 //! - `resolver` completes decided transactions, and those whose coordinator has failed.
 
 mod coordinator;
-pub(super) mod participant;
+mod participant;
 pub(super) mod requests;
 pub(crate) mod resolver;
 

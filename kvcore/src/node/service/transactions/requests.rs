@@ -7,7 +7,7 @@ use crate::node::context::KvService;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::{Command, Layout, Owner, Result, Room, level};
+use crate::types::{Command, Layout, MemoryPermit, Owner, Result, level};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
@@ -15,12 +15,12 @@ pub(in crate::node::service) async fn transact(
     layout: &Layout,
     replica: &Replica,
     execute: message::Execute,
-    room: Room,
+    permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<message::Executed> {
     let result = match execute.operation {
         Some(execute::Operation::Participate(step)) => {
-            Some(participant::serve(service, replica, step, room).await?)
+            Some(participant::serve(service, replica, step, permit).await?)
         }
         Some(execute::Operation::Reserve(reserve)) => {
             let commit = convert::required(reserve.commit, "commit")?;
@@ -35,7 +35,7 @@ pub(in crate::node::service) async fn transact(
             let mut command = Command::try_from(execute)?;
             command.mutation = command.mutation.detached();
             let outcome =
-                coordinator::commit(service, layout, replica, command, room, timeout).await?;
+                coordinator::commit(service, layout, replica, command, permit, timeout).await?;
             let state = service.cluster.state();
             let batches_ttls = state.level >= level::CLAIM_BATCHES;
             return Ok(message::Executed {

@@ -1,6 +1,6 @@
 //! Sends the steps that complete transactions, in batches, and recovers transactions whose steps were lost.
 //!
-//! A participant never gives up its locks by itself. It asks the home partition, which aborts the attempt unless it has
+//! A participant never releases its locks by itself. It queries the home partition, which aborts the attempt unless it has
 //! committed or its coordinator is still running.
 
 use std::sync::atomic::Ordering;
@@ -13,16 +13,17 @@ use super::participant;
 use crate::node::context::KvService;
 use crate::node::host::Host;
 use crate::node::outbox::Outbox;
+use crate::node::service::kv;
 use crate::rpc::convert;
 use crate::types::transaction::{Part, Step};
 use crate::types::{Mutation, Outcome, PartitionId};
 
-/// The period of the sweep. It acts on what has lasted for a whole period.
-const SWEEP: Duration = Duration::from_millis(250);
+/// The sweep recovers transactions that have been unfinished for a whole period.
+const SWEEP_PERIOD: Duration = Duration::from_millis(250);
 /// The timeout of one batch.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Releases of reservations in flight.
-const RELEASES: usize = 256;
+const MAX_CONCURRENT_RELEASES: usize = 256;
 
 /// Runs until it is dropped. One batch per partition is in flight at a time.
 pub(crate) async fn run(service: &KvService) {
@@ -33,7 +34,7 @@ pub(crate) async fn run(service: &KvService) {
         tokio::select! {
             biased;
             () = &mut pause => {
-                pause.set(service.host.pause(SWEEP));
+                pause.set(service.host.pause(SWEEP_PERIOD));
                 sweep(&service.host, &service.outbox);
             }
             Some(partition) = sending.next() => service.outbox.sent(partition),
@@ -43,11 +44,11 @@ pub(crate) async fn run(service: &KvService) {
         for (partition, steps) in service.outbox.take() {
             sending.push(send(service, partition, steps));
         }
-        while releasing.len() < RELEASES
+        while releasing.len() < MAX_CONCURRENT_RELEASES
             && let Some((to, priority)) = service.outbox.take_release()
         {
             let release = convert::reserve(to, &Part::default(), priority, Duration::ZERO);
-            releasing.push(participant::send(service, release, TIMEOUT));
+            releasing.push(kv::send(service, release, TIMEOUT));
         }
     }
 }
@@ -71,7 +72,7 @@ fn sweep(host: &Host, outbox: &Outbox) {
 async fn send(service: &KvService, to: PartitionId, steps: Vec<Step>) -> PartitionId {
     let complete = Mutation::Complete { steps: steps.clone() };
     let timeout = service.cluster.timers.for_network(TIMEOUT);
-    match participant::ask(service, to, &complete, None, timeout).await {
+    match participant::send_step(service, to, &complete, None, timeout).await {
         Ok(Outcome::Decisions { decisions }) => {
             for (attempt, participant, commit) in decisions {
                 service.outbox.push(participant, Step::Resolve { attempt, commit });
@@ -83,7 +84,8 @@ async fn send(service: &KvService, to: PartitionId, steps: Vec<Step>) -> Partiti
             }
         }
         failure => {
-            tracing::debug!(partition = %to, ?failure, "transaction steps failed; the sweep repeats them");
+            let failure = failure.map_or_else(|it| it.to_string(), |_| "unexpected outcome".into());
+            tracing::debug!(partition = %to, %failure, "transaction steps failed; the sweep retries them");
         }
     }
     to

@@ -7,21 +7,21 @@ use crate::operation::Operation;
 
 impl Driver for Client {
     async fn call(&self, _: usize, operation: Operation) -> Result<u64, String> {
-        answer(self, operation).await.map_err(|error| error.to_string())
+        execute(self, operation).await.map_err(|error| error.to_string())
     }
 }
 
-async fn answer(client: &Client, operation: Operation) -> Result<u64, Error> {
-    let usual = CallOptions::default();
+async fn execute(client: &Client, operation: Operation) -> Result<u64, Error> {
+    let defaults = CallOptions::default();
     match operation {
-        Operation::Put(key, value) => client.put(key, value, usual).await,
+        Operation::Put(key, value) => client.put(key, value, defaults).await,
         Operation::PutMany(pairs) => {
-            let revisions = client.put_many(pairs, usual).await?;
+            let revisions = client.put_many(pairs, defaults).await?;
             let written = revisions.into_iter().collect::<Result<Vec<_>, _>>()?;
             Ok(written.len() as u64)
         }
         Operation::Swap(key, value, revision) => {
-            client.put(key, value, CallOptions { if_revision: Some(revision), ..usual }).await
+            client.put(key, value, CallOptions { if_revision: Some(revision), ..defaults }).await
         }
         Operation::Commit(writes) => {
             let checks = writes
@@ -29,13 +29,13 @@ async fn answer(client: &Client, operation: Operation) -> Result<u64, Error> {
                 .filter_map(|(key, _, revision)| Some(Check::revision(key.clone(), (*revision)?)));
             let checks = checks.collect();
             let writes = writes.into_iter().map(|(key, value, _)| Change::Put { key, value });
-            match client.commit(checks, writes.collect(), usual).await {
+            match client.commit(checks, writes.collect(), defaults).await {
                 Err(error) if error.kind() == Kind::Conflict => Ok(0),
                 results => Ok(results?.len() as u64),
             }
         }
         Operation::Get(key, consistency) => {
-            let entry = client.get(key, CallOptions { consistency, ..usual }).await?;
+            let entry = client.get(key, CallOptions { consistency, ..defaults }).await?;
             Ok(entry.map_or(0, |entry| entry.revision))
         }
         Operation::Scan(start, end) => {

@@ -8,53 +8,53 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::{Network, unused_address};
 use kvcore::api::Consistency;
-use prost::{Message, Oneof};
+use prost::Message;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::grpc::{ask, channel};
+use crate::grpc::{channel, unary};
 use crate::load::Driver;
 use crate::operation::Operation;
 
-const START: Duration = Duration::from_secs(30);
-/// How often it is looked whether there is a leader.
-const LOOK: Duration = Duration::from_millis(20);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The largest recommended backend quota, 8 GiB. Writes of large values can exceed the default.
 const QUOTA: &str = "8589934592";
 
-/// Three members with etcd's own settings, ended when this is dropped.
+/// Three etcd members with default settings. Killed on drop.
 pub struct Members {
     program: PathBuf,
     dir: PathBuf,
     peers: Vec<String>,
     addresses: Vec<String>,
     /// The peer and client address that each member binds.
-    pub listens: Vec<[String; 2]>,
+    pub bind_addresses: Vec<[String; 2]>,
     processes: Vec<Child>,
 }
 
 impl Members {
-    /// Starts them, with their data under that directory.
+    /// Starts the members with their data under `dir`.
     pub fn start(program: &Path, dir: &Path) -> Members {
         Members::start_on(None, program, dir)
     }
 
-    /// The same, optionally behind relays.
+    /// Like `start`, but optionally behind the relays of `network`.
     pub fn start_on(network: Option<&Network>, program: &Path, dir: &Path) -> Members {
         let peers: Vec<_> = (0..3).map(|_| unused_address()).collect();
         let addresses: Vec<_> = (0..3).map(|_| unused_address()).collect();
-        let behind = |outside: &String| {
-            let Some(network) = network else { return outside.clone() };
-            let inside = unused_address();
-            network.relay(outside, &inside);
-            inside
+        let bind_address = |advertised: &String| {
+            let Some(network) = network else { return advertised.clone() };
+            let bound = unused_address();
+            network.relay(advertised, &bound);
+            bound
         };
-        let listens = peers.iter().zip(&addresses).map(|(a, b)| [behind(a), behind(b)]).collect();
+        let bind_addresses =
+            peers.iter().zip(&addresses).map(|(a, b)| [bind_address(a), bind_address(b)]).collect();
         let peers = peers.iter().map(|peer| format!("http://{peer}")).collect();
         let (program, dir) = (program.to_owned(), dir.to_owned());
         let mut members =
-            Members { program, dir, peers, addresses, listens, processes: Vec::new() };
+            Members { program, dir, peers, addresses, bind_addresses, processes: Vec::new() };
         members.processes = (0..3).map(|nth| members.spawn(nth)).collect();
         members
     }
@@ -64,8 +64,9 @@ impl Members {
         let cluster = named.collect::<Vec<_>>().join(",");
         let (peer, name) = (&self.peers[nth], format!("member-{nth}"));
         let client = format!("http://{}", self.addresses[nth]);
-        let [peer_bound, client_bound] = self.listens[nth].clone().map(|it| format!("http://{it}"));
-        let log = File::create(self.dir.join(format!("{name}.log"))).expect("a log");
+        let [peer_bound, client_bound] =
+            self.bind_addresses[nth].clone().map(|it| format!("http://{it}"));
+        let log = File::create(self.dir.join(format!("{name}.log"))).expect("create the log file");
         Command::new(&self.program)
             // At "warn" etcd spends CPU time on logging every slow request.
             .args(["--name", &name, "--logger", "zap", "--log-level", "error"])
@@ -75,10 +76,10 @@ impl Members {
             .args(["--listen-client-urls", &client_bound, "--advertise-client-urls", &client])
             .args(["--initial-cluster", &cluster, "--quota-backend-bytes", QUOTA])
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("clone the log file"))
             .stderr(log)
             .spawn()
-            .unwrap_or_else(|error| panic!("{} does not run: {error}", self.program.display()))
+            .unwrap_or_else(|error| panic!("cannot run {}: {error}", self.program.display()))
     }
 
     pub fn pids(&self) -> Vec<u32> {
@@ -107,10 +108,10 @@ impl Members {
                         return nth;
                     }
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(START, search).await.expect("etcd elects a leader")
+        tokio::time::timeout(ELECTION_TIMEOUT, search).await.expect("etcd elects a leader")
     }
 
     /// Compacts the history up to the current revision and waits until the leader has removed it.
@@ -118,7 +119,7 @@ impl Members {
         let Etcd(channel) = self.connect().await;
         let header = status(&channel).await.and_then(|status| status.header).expect("a status");
         let request = Compaction { revision: header.revision, physical: true };
-        if let Err(error) = ask::<_, ()>(&channel, "/etcdserverpb.KV/Compact", request).await {
+        if let Err(error) = unary::<_, ()>(&channel, "/etcdserverpb.KV/Compact", request).await {
             // OutOfRange: nothing was written since the last compaction.
             assert_eq!(error.code(), Code::OutOfRange, "etcd's compaction failed: {error}");
         }
@@ -132,13 +133,13 @@ impl Members {
 }
 
 async fn status(channel: &Channel) -> Option<StatusResponse> {
-    ask(channel, "/etcdserverpb.Maintenance/Status", StatusRequest {}).await.ok()
+    unary(channel, "/etcdserverpb.Maintenance/Status", ()).await.ok()
 }
 
 impl Drop for Members {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // It may have ended before, which is no error here.
+            // The process may have exited already.
             drop(process.kill());
             drop(process.wait());
         }
@@ -194,23 +195,23 @@ impl Driver for Etcd {
 }
 
 async fn put(channel: &Channel, put: Put) -> Result<i64, Status> {
-    let done: PutResponse = ask(channel, "/etcdserverpb.KV/Put", put).await?;
+    let done: PutResponse = unary(channel, "/etcdserverpb.KV/Put", put).await?;
     Ok(done.header.map_or(0, |header| header.revision))
 }
 
 async fn get(channel: &Channel, range: Range) -> Result<RangeResponse, Status> {
-    ask(channel, "/etcdserverpb.KV/Range", range).await
+    unary(channel, "/etcdserverpb.KV/Range", range).await
 }
 
 async fn txn(channel: &Channel, txn: Txn) -> Result<i64, Status> {
-    let done: TxnResponse = ask(channel, "/etcdserverpb.KV/Txn", txn).await?;
+    let done: TxnResponse = unary(channel, "/etcdserverpb.KV/Txn", txn).await?;
     if !done.succeeded {
-        return Err(Status::aborted("the key has another revision"));
+        return Err(Status::aborted("revision mismatch"));
     }
     Ok(done.header.map_or(0, |header| header.revision))
 }
 
-// What is needed of etcd's `rpc.proto` and `kv.proto`. What an answer has besides is not looked at.
+// The required subset of etcd's `rpc.proto` and `kv.proto`.
 
 #[derive(Clone, PartialEq, Message)]
 struct Header {
@@ -227,9 +228,6 @@ struct Compaction {
     #[prost(bool, tag = "2")]
     physical: bool,
 }
-
-#[derive(Clone, PartialEq, Message)]
-struct StatusRequest {}
 
 #[derive(Clone, PartialEq, Message)]
 struct StatusResponse {
@@ -270,13 +268,13 @@ struct RangeResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Pair {
+pub struct Pair {
     #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
+    pub key: Bytes,
     #[prost(int64, tag = "3")]
     mod_revision: i64,
     #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
+    pub value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -284,7 +282,7 @@ struct Txn {
     #[prost(message, repeated, tag = "1")]
     compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
-    success: Vec<Step>,
+    success: Vec<RequestOp>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -297,41 +295,29 @@ struct TxnResponse {
 
 #[derive(Clone, PartialEq, Message)]
 struct Compare {
-    /// What of the key is compared: 2 is the revision that wrote it. How: 0, the default, is equality.
+    /// 2 compares the modification revision. The omitted operator defaults to equality.
     #[prost(int32, tag = "2")]
     target: i32,
     #[prost(bytes = "bytes", tag = "3")]
     key: Bytes,
-    #[prost(oneof = "With", tags = "6")]
-    with: Option<With>,
-}
-
-#[derive(Clone, PartialEq, Oneof)]
-enum With {
-    #[prost(int64, tag = "6")]
-    ModRevision(i64),
+    #[prost(int64, optional, tag = "6")]
+    mod_revision: Option<i64>,
 }
 
 impl Compare {
     fn revision(key: Bytes, revision: u64) -> Compare {
-        Compare { target: 2, key, with: Some(With::ModRevision(revision as i64)) }
+        Compare { target: 2, key, mod_revision: Some(revision as i64) }
     }
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Step {
-    #[prost(oneof = "Request", tags = "2")]
-    request: Option<Request>,
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    put: Option<Put>,
 }
 
-#[derive(Clone, PartialEq, Oneof)]
-enum Request {
-    #[prost(message, tag = "2")]
-    Put(Put),
-}
-
-impl From<Put> for Step {
-    fn from(put: Put) -> Step {
-        Step { request: Some(Request::Put(put)) }
+impl From<Put> for RequestOp {
+    fn from(put: Put) -> RequestOp {
+        RequestOp { put: Some(put) }
     }
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Seat, Stage, patient};
+use cluster::{Cluster, TestEnv, TestNode, retrying_client};
 use kvcore::api::Client;
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use crate::load::Pace;
+use crate::load::LoadMode;
 use crate::operation::Data;
 use crate::plan::{Plan, fill};
 use crate::usage::{wait_idle, wait_settled};
@@ -17,17 +17,17 @@ const PARTITIONS: [u64; 5] = [8, 16, 64, 256, 1024];
 const KEYS: [u64; 5] = [1_000, 10_000, 100_000, 1_000_000, 10_000_000];
 const VALUES: [u64; 5] = [16, 256, 4 << 10, 64 << 10, 1 << 20];
 
-/// Bytes of all values where their size changes.
-const HELD: u64 = 256 << 20;
-/// How long it may take until as many replicas as there ever are stand where they should.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// The maximum total size of the values in the value-size series.
+const TOTAL_VALUE_BYTES: u64 = 256 << 20;
+/// Long enough to balance the largest partition count.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// What was seen at one size.
+/// The result at one size.
 #[derive(Serialize)]
 pub struct Point {
-    /// What grows.
+    /// The parameter that varies.
     by: &'static str,
-    /// How far it has grown.
+    /// The parameter's value.
     at: u64,
     load: &'static str,
     in_flight: usize,
@@ -37,8 +37,7 @@ pub struct Point {
     failed: u64,
 }
 
-/// Three nodes, a client, and what was seen so far.
-struct Growing<'a> {
+struct Sweep<'a> {
     runtime: &'a Runtime,
     plan: &'a Plan,
     points: Vec<Point>,
@@ -46,52 +45,47 @@ struct Growing<'a> {
 
 /// Measures puts and gets at the first `sizes` sizes of each series.
 pub fn run(runtime: &Runtime, plan: &Plan, sizes: usize) -> Vec<Point> {
-    let mut growing = Growing { runtime, plan, points: Vec::new() };
+    let mut sweep = Sweep { runtime, plan, points: Vec::new() };
     for partitions in PARTITIONS.into_iter().take(sizes) {
-        growing.on(partitions, |growing, client, pids| {
+        sweep.with_cluster(partitions, |sweep, client, pids| {
             let data = Data::new(plan.keys, 256);
-            growing.fill(&data, 0, client);
-            growing.measure(("partitions", partitions), 256, &data, client, pids);
+            runtime.block_on(fill(&data, 0, client));
+            sweep.measure(("partitions", partitions), 256, &data, client, pids);
         });
     }
-    growing.on(PARTITIONS[0], |growing, client, pids| {
-        let mut held = 0;
+    sweep.with_cluster(PARTITIONS[0], |sweep, client, pids| {
+        let mut existing = 0;
         for keys in KEYS.into_iter().take(sizes) {
             let data = Data::new(keys, 256);
-            growing.fill(&data, held, client);
-            growing.measure(("keys", keys), 256, &data, client, pids);
-            held = keys;
+            runtime.block_on(fill(&data, existing, client));
+            sweep.measure(("keys", keys), 256, &data, client, pids);
+            existing = keys;
         }
     });
-    growing.on(PARTITIONS[0], |growing, client, pids| {
+    sweep.with_cluster(PARTITIONS[0], |sweep, client, pids| {
         for value in VALUES.into_iter().take(sizes) {
-            let data = Data::new((HELD / value).min(plan.keys), value as usize);
-            growing.fill(&data, 0, client);
-            // So many that all values under way are far from what a node lets in at once.
-            growing.measure(("bytes of a value", value), 64, &data, client, pids);
+            let data = Data::new((TOTAL_VALUE_BYTES / value).min(plan.keys), value as usize);
+            runtime.block_on(fill(&data, 0, client));
+            // Keeps the bytes in flight well below a node's admission limit.
+            sweep.measure(("bytes of a value", value), 64, &data, client, pids);
         }
     });
-    growing.points
+    sweep.points
 }
 
-impl Growing<'_> {
-    fn on(&mut self, partitions: u64, measure: impl FnOnce(&mut Self, &Client, &[u32])) {
-        let stage = Stage::new();
+impl Sweep<'_> {
+    fn with_cluster(&mut self, partitions: u64, measure: impl FnOnce(&mut Self, &Client, &[u32])) {
+        let env = TestEnv::new();
         let flag = format!("--partitions={partitions}");
-        let mut cluster = Cluster::of(&stage, 1, &[&flag]);
+        let mut cluster = Cluster::of(&env, 1, &[&flag]);
         for name in ["second", "third"] {
-            cluster.add(stage.seat(name), &[&flag]);
+            cluster.add(env.node(name), &[&flag]);
         }
-        cluster.wait_even(PATIENCE);
-        let pids: Vec<u32> = cluster.seats.iter().map(Seat::pid).collect();
-        let client = patient(&cluster.endpoints());
+        cluster.wait_balanced(TIMEOUT);
+        let pids: Vec<u32> = cluster.nodes.iter().map(TestNode::pid).collect();
+        let client = retrying_client(&cluster.endpoints());
         measure(self, &client, &pids);
         client.close();
-    }
-
-    /// Writes the keys that are not there yet.
-    fn fill(&self, data: &Data, held: u64, client: &Client) {
-        self.runtime.block_on(fill(data, held, client));
     }
 
     fn measure(
@@ -105,25 +99,17 @@ impl Growing<'_> {
         wait_settled(pids);
         for load in ["gets", "puts"] {
             wait_idle(pids);
-            let all = self.plan.load(Workload::named(load), Pace::InFlight(in_flight));
-            let seen = self.runtime.block_on(all.run(client, data, pids));
-            let ms = |part| seen.latencies.quantile(part).as_secs_f64() * 1e3;
-            let (per_second, p50_ms, p99_ms) = (seen.rate(), ms(0.5), ms(0.99));
-            let failed = seen.reason.map(|reason| format!("; {} FAILED: {reason}", seen.failed));
+            let config = self.plan.load(Workload::named(load), LoadMode::InFlight(in_flight));
+            let stats = self.runtime.block_on(config.run(client, data, pids));
+            let [p50_ms, p99_ms] =
+                [0.5, 0.99].map(|fraction| stats.latencies.quantile_ms(fraction));
+            let (per_second, failed) = (stats.rate(), stats.failed);
+            let failure = stats.reason.map(|reason| format!("; {failed} FAILED: {reason}"));
             println!(
                 "{at:>9} {by:<17}{load:<5}{per_second:>9.0}/s, p50 {p50_ms:.3} ms, p99 {p99_ms:.3} ms{}",
-                failed.unwrap_or_default()
+                failure.unwrap_or_default()
             );
-            self.points.push(Point {
-                by,
-                at,
-                load,
-                in_flight,
-                per_second,
-                p50_ms,
-                p99_ms,
-                failed: seen.failed,
-            });
+            self.points.push(Point { by, at, load, in_flight, per_second, p50_ms, p99_ms, failed });
         }
     }
 }

@@ -13,26 +13,23 @@ use crate::load::Driver;
 use crate::operation::Operation;
 
 /// Connections to distkv's nodes.
-pub struct Plain(pub Vec<Channel>);
+pub struct GrpcDriver(pub Vec<Channel>);
 
-/// A connection that is made when it is needed.
+/// A lazily connected channel.
 pub fn channel(address: &str) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a valid address");
     endpoint.tcp_nodelay(true).connect_lazy()
 }
 
-/// One call.
-///
-/// # Errors
-/// Those of the server, and of the way there.
-pub async fn ask<Q, A>(channel: &Channel, method: &'static str, question: Q) -> Result<A, Status>
+/// Makes a unary call.
+pub async fn unary<Q, A>(channel: &Channel, method: &'static str, request: Q) -> Result<A, Status>
 where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
     let (mut grpc, method) = (ready(channel).await?, PathAndQuery::from_static(method));
-    let answer = grpc.unary(Request::new(question), method, ProstCodec::new()).await?;
-    Ok(answer.into_inner())
+    let response = grpc.unary(Request::new(request), method, ProstCodec::new()).await?;
+    Ok(response.into_inner())
 }
 
 async fn ready(channel: &Channel) -> Result<Grpc<Channel>, Status> {
@@ -53,28 +50,29 @@ async fn scan(channel: &Channel, scan: Scan) -> Result<u64, Status> {
     Ok(found)
 }
 
-impl Driver for Plain {
+impl Driver for GrpcDriver {
     async fn call(&self, caller: usize, operation: Operation) -> Result<u64, String> {
         let channel = &self.0[caller % self.0.len()];
         let revision = match operation {
             Operation::Put(key, value) => {
                 let put = Put { key, value };
-                ask::<_, PutResponse>(channel, "/distkv.v1.Kv/Put", put)
+                unary::<_, PutResponse>(channel, "/distkv.v1.Kv/Put", put)
                     .await
                     .map(|put| put.revision)
             }
             Operation::Get(key, Consistency::Linearizable) => {
-                let found = ask::<_, GetResponse>(channel, "/distkv.v1.Kv/Get", Get { key }).await;
+                let found =
+                    unary::<_, GetResponse>(channel, "/distkv.v1.Kv/Get", Get { key }).await;
                 found.map(|found| found.entry.map_or(0, |entry| entry.revision))
             }
             Operation::Scan(start, end) => scan(channel, Scan { start, end }).await,
-            other => return Err(format!("not asked in plain calls: {other:?}")),
+            other => return Err(format!("unsupported by the gRPC driver: {other:?}")),
         };
         revision.map_err(|status| status.to_string())
     }
 }
 
-// What is needed of `kv.proto`. What an answer has besides is not looked at.
+// The required subset of `kv.proto`.
 
 #[derive(Clone, PartialEq, Message)]
 struct Put {

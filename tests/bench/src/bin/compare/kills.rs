@@ -1,13 +1,13 @@
 //! Failover time: from SIGKILL of the leader to the next acknowledged write.
 //!
 //! The same code polls both systems, with plain gRPC puts to the two surviving nodes. Each kill has a new
-//! cluster, because distkv waits ever longer to return leaderships to a node that fails repeatedly.
+//! cluster, because distkv backs off from returning leadership to a node that fails repeatedly.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Stage, eventually};
+use cluster::{Cluster, TestEnv, eventually};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kvcore::types::Token;
@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use tokio::time::{interval, sleep, timeout};
 
 use crate::etcd::{Etcd, Members};
-use crate::grpc::{Plain, channel};
+use crate::grpc::{GrpcDriver, channel};
 use crate::load::Driver;
 use crate::operation::Operation;
 use crate::workload::System;
@@ -48,12 +48,12 @@ pub fn run(
     let times = systems.iter().map(|system| {
         let mut random = SmallRng::seed_from_u64(7);
         let mut times = Vec::from_iter((0..kills).map(|_| {
-            let stage = Stage::new();
+            let env = TestEnv::new();
             if *system == System::Etcd {
-                return measure(Members::start(etcd, stage.path()), &mut random, runtime);
+                return measure(Members::start(etcd, env.path()), &mut random, runtime);
             }
-            let cluster = Cluster::of(&stage, 3, &[]);
-            cluster.wait_even(TIMEOUT);
+            let cluster = Cluster::of(&env, 3, &[]);
+            cluster.wait_balanced(TIMEOUT);
             measure(cluster, &mut random, runtime)
         }));
         times.sort_by(f64::total_cmp);
@@ -126,23 +126,23 @@ impl Target for Members {
 }
 
 impl Target for Cluster {
-    type Client = Plain;
+    type Client = GrpcDriver;
 
-    fn client_of(&self, node: usize) -> Plain {
-        Plain(vec![channel(&self.seats[node].address)])
+    fn client_of(&self, node: usize) -> GrpcDriver {
+        GrpcDriver(vec![channel(&self.nodes[node].address)])
     }
 
     fn find_leader(&self, _: &Runtime) -> usize {
         eventually(TIMEOUT, "a leader", || {
             let partition = Token::of(KEY.as_bytes()).partition(self.ring()?.partitions);
-            let mut nodes = self.seats.iter();
+            let mut nodes = self.nodes.iter();
             nodes
-                .position(|node| node.led().is_ok_and(|led| led.contains(&partition)))
+                .position(|node| node.led_partitions().is_ok_and(|led| led.contains(&partition)))
                 .ok_or_else(|| "no node leads the partition".to_owned())
         })
     }
 
     fn kill_node(&mut self, node: usize) {
-        self.seats[node].kill();
+        self.nodes[node].kill();
     }
 }

@@ -13,18 +13,14 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::operation::{Data, Operation};
 use crate::usage::cpu_time;
-use crate::work::{Caller, Work};
+use crate::work::{Caller, MISSING_KEY, Work};
 
-/// The least time between two looks at who is due.
-const LOOK: Duration = Duration::from_micros(100);
+/// The shortest sleep of the scheduling thread.
+const MIN_SLEEP: Duration = Duration::from_micros(100);
 
-/// How a system is called.
+/// A client of the system under test.
 pub trait Driver {
-    /// Makes a call for one of the callers. The revision of the key by then, 0 if it is absent; of many
-    /// keys, how many they are.
-    ///
-    /// # Errors
-    /// What went wrong, in words.
+    /// Runs an operation for `caller`. Returns the key's revision (0 if absent), or the count for multiple keys.
     fn call(
         &self,
         caller: usize,
@@ -32,42 +28,38 @@ pub trait Driver {
     ) -> impl Future<Output = Result<u64, String>>;
 }
 
-/// How fast callers call.
+/// A closed-loop concurrency or an open-loop rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Pace {
-    /// So many callers take one step after the other.
+pub enum LoadMode {
+    /// This many callers, each with one step in flight.
     InFlight(usize),
     /// Like `InFlight`, but each caller has its own client and connections.
     Clients(usize),
-    /// So many steps begin every second, whether or not those before have ended. A late one is counted from when
-    /// it was due, or a stall would hide the steps that it held up (Tene, "How not to measure latency").
+    /// Steps per second, open loop. Latency counts from the scheduled start, to avoid coordinated omission
+    /// (Tene, "How not to measure latency").
     Rate(u32),
 }
 
-/// A load on a system.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// What the callers do.
     pub work: Work,
-    /// How fast.
-    pub pace: Pace,
-    /// How long they do it before anything counts.
+    pub mode: LoadMode,
     pub warm_up: Duration,
-    /// How long they are watched.
-    pub span: Duration,
+    /// The measured interval, which follows the warm-up.
+    pub duration: Duration,
 }
 
-/// What was seen.
+/// The statistics of a run.
 #[derive(Default)]
-pub struct Seen {
-    /// How long the steps took that went well.
+pub struct Stats {
+    /// Successful steps only.
     pub latencies: Latencies,
-    /// How many did not.
     pub failed: u64,
-    /// Why the first one did not.
+    /// The first error.
     pub reason: Option<String>,
-    /// How long the callers were watched.
-    pub span: Duration,
+    /// The measured interval.
+    pub duration: Duration,
     /// CPU time of all servers in that time.
     pub servers: Duration,
     /// CPU time of this process.
@@ -80,152 +72,160 @@ pub struct Seen {
     pub peak_memory: u64,
 }
 
-/// From when on things count, and what had been spent by then.
-struct Watch<'a> {
+/// The start of the measured interval, and the server and client CPU times at that point.
+struct Stopwatch<'a> {
     servers: &'a [u32],
-    begun: Instant,
+    started: Instant,
     before: (Duration, Duration),
 }
 
-impl<'a> Watch<'a> {
-    fn begin(servers: &'a [u32]) -> Watch<'a> {
+impl<'a> Stopwatch<'a> {
+    fn begin(servers: &'a [u32]) -> Stopwatch<'a> {
         let before = (cpu_time(servers), cpu_time(&[std::process::id()]));
-        Watch { servers, begun: Instant::now(), before }
+        Stopwatch { servers, started: Instant::now(), before }
     }
 
-    fn end(self, seen: &mut Seen) {
-        seen.span = self.begun.elapsed();
-        seen.servers = cpu_time(self.servers).saturating_sub(self.before.0);
-        seen.client = cpu_time(&[std::process::id()]).saturating_sub(self.before.1);
+    fn end(self, stats: &mut Stats) {
+        stats.duration = self.started.elapsed();
+        stats.servers = cpu_time(self.servers).saturating_sub(self.before.0);
+        stats.client = cpu_time(&[std::process::id()]).saturating_sub(self.before.1);
     }
 }
 
 impl Load {
-    /// Puts the load on a system with these processes, and watches.
-    pub async fn run(self, driver: &impl Driver, data: &Data, servers: &[u32]) -> Seen {
-        match self.pace {
-            Pace::InFlight(callers) | Pace::Clients(callers) => {
-                self.keep(callers, driver, data, servers).await
+    /// Runs and measures the load. `servers` are process ids.
+    pub async fn run(self, driver: &impl Driver, data: &Data, servers: &[u32]) -> Stats {
+        match self.mode {
+            LoadMode::InFlight(callers) | LoadMode::Clients(callers) => {
+                self.run_closed_loop(callers, driver, data, servers).await
             }
-            Pace::Rate(rate) => self.follow(rate, driver, data, servers).await,
+            LoadMode::Rate(rate) => self.run_open_loop(rate, driver, data, servers).await,
         }
     }
 
-    async fn keep(
+    async fn run_closed_loop(
         self,
         callers: usize,
         driver: &impl Driver,
         data: &Data,
         servers: &[u32],
-    ) -> Seen {
-        let (counts, ends) = (Cell::new(false), Cell::new(false));
-        let seen = RefCell::new(Seen::default());
+    ) -> Stats {
+        let (measuring, stopped) = (Cell::new(false), Cell::new(false));
+        let stats = RefCell::new(Stats::default());
         let work = async |number| {
             let mut caller = Caller::new(number, data);
-            while !ends.get() {
-                let begun = Instant::now();
+            while !stopped.get() {
+                let started = Instant::now();
                 let outcome = caller.step(self.work, data, driver).await;
-                seen.borrow_mut().total_steps += u64::from(outcome.is_ok());
-                if counts.get() {
-                    seen.borrow_mut().note(begun, outcome);
+                stats.borrow_mut().total_steps += u64::from(outcome.is_ok());
+                if measuring.get() {
+                    stats.borrow_mut().record(started, outcome);
                 }
-                // What is answered at once would leave nobody else a turn.
+                // Calls that complete immediately would starve the other futures.
                 tokio::task::consume_budget().await;
             }
         };
-        let watch = async {
+        let stopwatch = async {
             tokio::time::sleep(self.warm_up).await;
-            let watch = Watch::begin(servers);
-            counts.set(true);
-            tokio::time::sleep(self.span).await;
-            counts.set(false);
-            watch.end(&mut seen.borrow_mut());
-            ends.set(true);
+            let stopwatch = Stopwatch::begin(servers);
+            measuring.set(true);
+            tokio::time::sleep(self.duration).await;
+            measuring.set(false);
+            stopwatch.end(&mut stats.borrow_mut());
+            stopped.set(true);
         };
-        // The watch first: what callers use up of their turn it would lack, and see no end.
-        join(watch, join_all((0..callers).map(work))).await;
-        seen.into_inner()
+        // Poll the timer first, or the callers could exhaust the task's budget and it would never fire.
+        join(stopwatch, join_all((0..callers).map(work))).await;
+        stats.into_inner()
     }
 
-    async fn follow(self, rate: u32, driver: &impl Driver, data: &Data, servers: &[u32]) -> Seen {
-        let seen = RefCell::new(Seen::default());
+    async fn run_open_loop(
+        self,
+        rate: u32,
+        driver: &impl Driver,
+        data: &Data,
+        servers: &[u32],
+    ) -> Stats {
+        let stats = RefCell::new(Stats::default());
         let callers = RefCell::new((Vec::new(), 0));
         let counted_from = Instant::now() + self.warm_up;
         let work = async |due| {
-            let mut caller = hire(&mut callers.borrow_mut(), data);
+            let mut caller = acquire_caller(&mut callers.borrow_mut(), data);
             let outcome = caller.step(self.work, data, driver).await;
-            seen.borrow_mut().total_steps += u64::from(outcome.is_ok());
+            stats.borrow_mut().total_steps += u64::from(outcome.is_ok());
             if due >= counted_from {
-                seen.borrow_mut().note(due, outcome);
+                stats.borrow_mut().record(due, outcome);
             }
             callers.borrow_mut().0.push(caller);
         };
-        let (mut due, mut under_way) =
-            (steps(rate, self.warm_up + self.span), FuturesUnordered::new());
-        let mut watch = None;
+        let (mut due, mut in_flight) =
+            (schedule(rate, self.warm_up + self.duration), FuturesUnordered::new());
+        let mut stopwatch = None;
         loop {
             tokio::select! {
                 Some(due) = due.recv() => {
-                    if due >= counted_from && watch.is_none() {
-                        watch = Some(Watch::begin(servers));
+                    if due >= counted_from && stopwatch.is_none() {
+                        stopwatch = Some(Stopwatch::begin(servers));
                     }
-                    under_way.push(work(due));
+                    in_flight.push(work(due));
                 }
-                Some(()) = under_way.next() => {}
+                Some(()) = in_flight.next() => {}
                 else => break,
             }
         }
-        drop(under_way);
-        let mut seen = seen.into_inner();
-        watch.expect("the load outlasts its warm-up").end(&mut seen);
-        seen
+        drop(in_flight);
+        let mut stats = stats.into_inner();
+        stopwatch.expect("the load outlasts its warm-up").end(&mut stats);
+        stats
     }
 }
 
-/// Somebody who has nothing to do, or somebody new.
-fn hire((idle, hired): &mut (Vec<Caller>, usize), data: &Data) -> Caller {
+/// Reuses an idle caller, or creates one.
+fn acquire_caller((idle, created): &mut (Vec<Caller>, usize), data: &Data) -> Caller {
     idle.pop().unwrap_or_else(|| {
-        *hired += 1;
-        Caller::new(*hired, data)
+        *created += 1;
+        Caller::new(*created, data)
     })
 }
 
-/// When steps are due. They are told by a thread of their own, because the runtime's timers tick by milliseconds.
-fn steps(rate: u32, span: Duration) -> UnboundedReceiver<Instant> {
-    let (tell, told) = unbounded_channel();
+/// Yields each step's scheduled start. Uses a thread, because tokio's timers have millisecond resolution.
+fn schedule(rate: u32, duration: Duration) -> UnboundedReceiver<Instant> {
+    let (sender, receiver) = unbounded_channel();
     thread::spawn(move || {
-        let begun = Instant::now();
+        let started = Instant::now();
         for nth in 0.. {
             let due = Duration::from_secs(nth) / rate;
-            let early = due.saturating_sub(begun.elapsed());
+            let early = due.saturating_sub(started.elapsed());
             if !early.is_zero() {
-                thread::sleep(early.max(LOOK));
+                thread::sleep(early.max(MIN_SLEEP));
             }
-            if due >= span || tell.send(begun + due).is_err() {
+            if due >= duration || sender.send(started + due).is_err() {
                 break;
             }
         }
     });
-    told
+    receiver
 }
 
-impl Seen {
-    fn note(&mut self, begun: Instant, outcome: Result<(), String>) {
+impl Stats {
+    fn record(&mut self, started: Instant, outcome: Result<(), String>) {
         match outcome {
-            Ok(()) => self.latencies.note(begun.elapsed()),
+            Ok(()) => self.latencies.record(started.elapsed()),
             Err(reason) => {
+                // Other errors are only counted, because a load may overload the system.
+                assert_ne!(reason, MISSING_KEY, "data was lost");
                 self.failed += 1;
                 self.reason.get_or_insert(reason);
             }
         }
     }
 
-    /// Adds what was seen of the same load another time.
-    pub fn add(&mut self, other: Seen) {
+    /// Merges another run of the same load.
+    pub fn add(&mut self, other: Stats) {
         self.latencies.add(&other.latencies);
         self.failed += other.failed;
         self.reason = self.reason.take().or(other.reason);
-        self.span += other.span;
+        self.duration += other.duration;
         self.servers += other.servers;
         self.client += other.client;
         self.total_steps += other.total_steps;
@@ -233,8 +233,8 @@ impl Seen {
         self.peak_memory = self.peak_memory.max(other.peak_memory);
     }
 
-    /// Steps a second.
+    /// Steps per second.
     pub fn rate(&self) -> f64 {
-        self.latencies.count() as f64 / self.span.as_secs_f64()
+        self.latencies.count() as f64 / self.duration.as_secs_f64()
     }
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster::{Cluster, Network, Stage, eventually, patient, unused_address};
+use cluster::{Cluster, Network, TestEnv, eventually, retrying_client, unused_address};
 use kvcore::api::{CallOptions, Consistency, Node, NodeOptions, Prefer};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -17,7 +17,7 @@ use crate::grpc::channel;
 use crate::load::Driver;
 use crate::operation::{Data, Operation};
 use crate::plan::{Plan, fill};
-use crate::systems::wait_even;
+use crate::systems::wait_balanced;
 use crate::workload::VALUE_BYTES;
 
 /// Each load's name, and its share of writes. The reads among the puts keep the leases renewed, and are not counted.
@@ -31,15 +31,15 @@ pub fn run(plan: &Plan, runtime: &Runtime) {
         let network = (rtt_ms > 0).then(Network::default);
         network.iter().for_each(|network| network.delay(Duration::from_millis(rtt_ms) / 2));
         let etcd = {
-            let stage = Stage::new();
-            let members = Members::start_on(network.as_ref(), &plan.etcd, stage.path());
+            let env = TestEnv::new();
+            let members = Members::start_on(network.as_ref(), &plan.etcd, env.path());
             runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
-            let connect = |nth: usize| Etcd(channel(&members.listens[nth][1]));
+            let connect = |nth: usize| Etcd(channel(&members.bind_addresses[nth][1]));
             rates(plan, &data, Consistency::Linearizable, connect)
         };
         let [without, with] = [false, true].map(|local_reads| {
-            let stage = Stage::new();
-            let nodes = start(&stage, network.as_ref(), local_reads);
+            let env = TestEnv::new();
+            let nodes = start(&env, network.as_ref(), local_reads);
             runtime.block_on(fill(&data, 0, &nodes[0].client().unwrap()));
             rates(plan, &data, Consistency::Lease, |nth| nodes[nth].client().unwrap())
         });
@@ -53,11 +53,11 @@ pub fn run(plan: &Plan, runtime: &Runtime) {
     }
     for signal in ["KILL", "TERM"] {
         let delays = Vec::from_iter((0..plan.runs).map(|_| write_delay(signal)));
-        println!("longest put after SIG{signal} to a holder: {delays:.0?}");
+        println!("longest put after SIG{signal} to a lease holder: {delays:.0?}");
     }
 }
 
-fn start(stage: &Stage, network: Option<&Network>, local_reads: bool) -> [Node; 3] {
+fn start(env: &TestEnv, network: Option<&Network>, local_reads: bool) -> [Node; 3] {
     let addresses = [(); 3].map(|()| unused_address());
     let starting = [0, 1, 2].map(|nth| {
         let mut options = NodeOptions::default();
@@ -66,13 +66,13 @@ fn start(stage: &Stage, network: Option<&Network>, local_reads: bool) -> [Node; 
             (options.listen, options.advertise) = (unused_address(), Some(addresses[nth].clone()));
             network.relay(&addresses[nth], &options.listen);
         }
-        options.data_dir = Some(stage.path().join(nth.to_string()));
+        options.data_dir = Some(env.path().join(nth.to_string()));
         options.join = addresses.to_vec();
         (options.bootstrap_expect, options.local_reads) = (Some(3), local_reads);
         Node::start_with(options)
     });
     let nodes = starting.map(|node| node.wait().unwrap());
-    wait_even(&nodes[0]);
+    wait_balanced(&nodes[0]);
     nodes
 }
 
@@ -120,28 +120,30 @@ fn rates<D: Driver>(
     })
 }
 
-/// The longest put while a holder's process ends. It leads nothing, so there is no election.
+/// The longest put while a read lease holder exits. It leads no partition, so there is no election.
 fn write_delay(signal: &str) -> Duration {
-    let stage = Stage::new();
-    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1", "--local-reads"]);
-    let (client, key) = (patient(&cluster.endpoints()), Bytes::from("key"));
+    let env = TestEnv::new();
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--local-reads"]);
+    let (client, key) = (retrying_client(&cluster.endpoints()), Bytes::from("key"));
     let put = || {
-        let begun = Instant::now();
+        let started = Instant::now();
         client.put(key.clone(), key.clone(), CallOptions::default()).wait().unwrap();
-        begun.elapsed()
+        started.elapsed()
     };
     put();
     let (consistency, prefer) = (Consistency::Lease, Prefer::Nearest);
     eventually(TIMEOUT, "every replica to read locally", || {
         let options = || CallOptions { consistency, prefer, ..CallOptions::default() };
         let get = || client.get(key.clone(), options()).wait().unwrap().unwrap();
-        (0..100).all(|_| get().consistency == consistency).then_some(()).ok_or("one has no lease")
+        (0..100)
+            .all(|_| get().consistency == consistency)
+            .then_some(())
+            .ok_or("a replica has no lease")
     });
-    let holder = cluster.seats.iter_mut().find(|seat| seat.led().unwrap().is_empty()).unwrap();
+    let holder =
+        cluster.nodes.iter_mut().find(|spec| spec.led_partitions().unwrap().is_empty()).unwrap();
     thread::scope(|scope| {
-        scope.spawn(
-            || if signal == "KILL" { holder.kill() } else { drop(holder.ask_to_end(signal)) },
-        );
+        scope.spawn(|| if signal == "KILL" { holder.kill() } else { drop(holder.stop(signal)) });
         let end = Instant::now() + Duration::from_secs(2);
         std::iter::from_fn(|| (Instant::now() < end).then(put)).max().unwrap()
     })

@@ -8,26 +8,25 @@ use std::time::Instant;
 use bench::Latencies;
 use serde::Serialize;
 
-/// A machine without its name.
+/// Hardware and OS details, without the host name.
 #[derive(Serialize)]
 pub struct Machine {
     processor: String,
     processors: usize,
     memory_gib: u64,
     kernel: String,
-    /// The type of the one that the data is on.
+    /// The type of the data directory's file system.
     file_system: String,
-    /// How long it takes there to have 4 KiB more of a file on disk, in microseconds: in half of all cases, and in 99
-    /// of 100.
+    /// The p50 and p99 latency of syncing a 4 KiB append, in microseconds.
     sync_us: [u64; 2],
 }
 
 impl Machine {
-    /// This machine, with that directory for data.
-    pub fn here(dir: &Path) -> Machine {
+    /// Describes this machine, with `dir` as the data directory.
+    pub fn detect(dir: &Path) -> Machine {
         let field = |file, name: &str| {
-            let told = read_to_string(file).unwrap_or_default();
-            let line = told.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+            let text = read_to_string(file).unwrap_or_default();
+            let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
             line.trim_matches([':', ' ', '\t']).to_owned()
         };
         let release = field("/proc/sys/kernel/osrelease", "");
@@ -36,7 +35,7 @@ impl Machine {
             processor: field("/proc/cpuinfo", "model name"),
             processors: std::thread::available_parallelism().map_or(0, usize::from),
             memory_gib: memory.unwrap_or_default().div_ceil(1 << 20),
-            // What comes after the dash says who built it.
+            // Drops the vendor suffix.
             kernel: release.split('-').next().unwrap_or_default().to_owned(),
             file_system: file_system(dir),
             sync_us: sync(dir),
@@ -57,13 +56,13 @@ fn file_system(dir: &Path) -> String {
 }
 
 fn sync(dir: &Path) -> [u64; 2] {
-    let mut file = tempfile::tempfile_in(dir).expect("a file");
+    let mut file = tempfile::tempfile_in(dir).expect("create a file");
     let mut latencies = Latencies::default();
     for _ in 0..500 {
-        file.write_all(&[7; 4096]).expect("room for it");
-        let begun = Instant::now();
-        file.sync_data().expect("a disk");
-        latencies.note(begun.elapsed());
+        file.write_all(&[7; 4096]).expect("write the file");
+        let started = Instant::now();
+        file.sync_data().expect("sync the file");
+        latencies.record(started.elapsed());
     }
-    [0.5, 0.99].map(|part| latencies.quantile(part).as_micros() as u64)
+    [0.5, 0.99].map(|fraction| latencies.quantile(fraction).as_micros() as u64)
 }

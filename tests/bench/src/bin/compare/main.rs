@@ -32,7 +32,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use serde_json::{Value, json};
 
-use figures::Figures;
+use figures::Measurements;
 use machine::Machine;
 use plan::Plan;
 use workload::System;
@@ -73,7 +73,7 @@ struct CommandLine {
     /// Measure these parts of the coordination benchmark
     #[arg(long, group = "step", value_enum, value_delimiter = ',', value_name = "PARTS")]
     coordination: Vec<coordination::Part>,
-    /// Measure what this machine can do with only a part of distkv
+    /// Measure upper bounds from single components of distkv
     #[arg(long, group = "step", value_enum, value_delimiter = ',')]
     limits: Vec<limits::Limit>,
     #[command(flatten)]
@@ -92,84 +92,86 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(mut line: CommandLine) -> Result<(), String> {
-    if line.systems.is_empty() {
-        line.systems = vec![System::Etcd, System::Distkv];
-        line.systems.extend(line.table.then_some(System::Grpc));
+fn run(mut args: CommandLine) -> Result<(), String> {
+    if args.systems.is_empty() {
+        args.systems = vec![System::Etcd, System::Distkv];
+        args.systems.extend(args.table.then_some(System::Grpc));
     }
-    let etcd_version = check(&line)?;
-    let plan = &line.plan;
+    let etcd_version = check(&args)?;
+    let plan = &args.plan;
     let mut results = json!({
-        "machine": Machine::here(&std::env::temp_dir()),
+        "machine": Machine::detect(&std::env::temp_dir()),
         "etcd_version": etcd_version,
-        "publish": line.publish,
+        "publish": args.publish,
         "keys": plan.keys,
         "seconds": plan.seconds,
     });
-    // One thread is enough for every load here, and leaves the processors to the servers.
+    // One thread is enough for every load here, and leaves the cores to the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    if line.growth {
-        results["growth"] = json!(growth::run(&runtime, plan, line.growth_sizes));
-    } else if !line.coordination.is_empty() {
+    if args.growth {
+        results["growth"] = json!(growth::run(&runtime, plan, args.growth_sizes));
+    } else if !args.coordination.is_empty() {
         let benchmark = coordination::Benchmark {
-            systems: &line.systems,
-            rounds: line.rounds,
+            systems: &args.systems,
+            rounds: args.rounds,
             plan,
-            sizes: &line.sizes,
+            sizes: &args.sizes,
             runtime: &runtime,
         };
-        results["coordination"] = benchmark.run(&line.coordination)?;
-    } else if !line.limits.is_empty() {
-        results["limits"] = limits::run(&line.limits, line.rounds, plan, &runtime);
-    } else if line.local_reads {
+        results["coordination"] = benchmark.run(&args.coordination)?;
+    } else if !args.limits.is_empty() {
+        results["limits"] = limits::run(&args.limits, args.rounds, plan, &runtime);
+    } else if args.local_reads {
         local_reads::run(plan, &runtime);
-    } else if let Some(kills) = line.kills {
-        results["kills"] = json!(kills::run(&runtime, &line.systems, &plan.etcd, kills));
+    } else if let Some(kills) = args.kills {
+        results["kills"] = json!(kills::run(&runtime, &args.systems, &plan.etcd, kills));
     } else {
-        let mut figures = Figures::default();
-        for _ in 0..line.rounds {
-            figures.add(if line.headline {
-                table::headline(&line.systems, plan, &runtime)
-            } else if line.table {
-                table::rows(&line.systems, plan, &runtime)
+        let mut figures = Measurements::default();
+        for _ in 0..args.rounds {
+            figures.add(if args.headline {
+                table::headline(&args.systems, plan, &runtime)
+            } else if args.table {
+                table::rows(&args.systems, plan, &runtime)
             } else {
-                plan.measure(&line.systems, &runtime)
+                plan.measure(&args.systems, &runtime)
             });
-            line.systems.reverse();
+            args.systems.reverse();
         }
         println!();
         let memory = figures.peak_memory();
         for (system, peak) in &memory {
             println!("{system}: peak RSS of a server {} MiB, mapped files included", peak >> 20);
         }
-        results["rounds"] = json!(line.rounds);
+        results["rounds"] = json!(args.rounds);
         results["peak_memory"] = json!(memory);
         results["figures"] = Value::Array(figures.json());
         figures.print_ratios();
-        if !line.table {
+        if !args.table {
             figures.print_summary();
         }
     }
-    let Some(path) = line.json else { return Ok(()) };
-    std::fs::write(&path, format!("{results:#}\n"))
-        .map_err(|error| format!("cannot write {}: {error}", path.display()))
+    if let Some(path) = args.json {
+        std::fs::write(&path, format!("{results:#}\n"))
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    }
+    coordination::verify(&results["coordination"])
 }
 
 /// Checks the preconditions of the run. Returns etcd's version if the run uses etcd.
-fn check(line: &CommandLine) -> Result<Option<String>, String> {
+fn check(args: &CommandLine) -> Result<Option<String>, String> {
     let compared =
-        line.coordination.is_empty() || line.coordination.iter().any(|part| part.is_compared());
+        args.coordination.is_empty() || args.coordination.iter().any(|part| part.is_compared());
     let uses_etcd =
-        !line.growth && line.limits.is_empty() && compared && line.systems.contains(&System::Etcd);
-    let version = uses_etcd.then(|| publish::etcd_version(&line.plan.etcd)).transpose()?;
+        !args.growth && args.limits.is_empty() && compared && args.systems.contains(&System::Etcd);
+    let version = uses_etcd.then(|| publish::etcd_version(&args.plan.etcd)).transpose()?;
     if let Some(version) = &version {
         println!("etcd version {version}");
     }
-    if line.publish {
+    if args.publish {
         version.as_deref().map_or(Ok(()), publish::check_etcd)?;
         publish::check_build(cluster::binary())?;
-        if line.headline {
-            publish::check_headline(line.plan.seconds, line.plan.keys)?;
+        if args.headline {
+            publish::check_headline(args.plan.seconds, args.plan.keys)?;
         }
     }
     Ok(version)

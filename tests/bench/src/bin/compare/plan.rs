@@ -9,46 +9,46 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tokio::runtime::Runtime;
 
-use crate::figures::Figure;
-use crate::load::{Driver, Load, Pace};
+use crate::figures::Measurement;
+use crate::load::{Driver, Load, LoadMode};
 use crate::operation::{Data, Operation};
 use crate::systems::Deployment;
 use crate::workload::{System, VALUE_BYTES, WORKLOADS, Workload};
 
-/// Keys with large values.
+/// The key count of workloads with large values.
 const LARGE_KEYS: u64 = 1000;
 
-/// What is measured.
+/// Options shared by all measurements.
 #[derive(Args)]
 pub struct Plan {
-    /// Loads by their names; all if none is named
+    /// Workloads to run [default: all]
     #[arg(long, value_delimiter = ',')]
     loads: Vec<String>,
-    /// Calls that are under way at once
+    /// Calls in flight
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256, 1024])]
     in_flight: Vec<usize>,
     /// Also this many separate clients, each with its own connections and one call in flight
     #[arg(long, value_delimiter = ',')]
     clients: Vec<usize>,
-    /// Also puts and gets at fixed rates: this many a second, then twice as many, until the system falls behind
+    /// Also run puts and gets at this rate per second, doubling it until the system falls behind
     #[arg(long)]
     from_rate: Option<u32>,
-    /// Seconds for which each load is watched
+    /// Seconds to measure each load
     #[arg(long, default_value_t = 3.0)]
     pub seconds: f64,
-    /// Seconds for which it runs before that
+    /// Seconds of warm-up
     #[arg(long, default_value_t = 1.0)]
     pub warm_up: f64,
     /// Runs of each load on the same cluster; the result is their median
     #[arg(long, default_value_t = 1)]
     pub runs: usize,
-    /// Keys there are
+    /// Number of keys
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
     /// Add this round-trip time to every connection
     #[arg(long)]
     pub rtt_ms: Option<u64>,
-    /// Add this one instead to the connections of one node; in etcd, of a follower
+    /// Use this round-trip time for one node's connections; in etcd, a follower's
     #[arg(long, requires = "rtt_ms")]
     pub distant_rtt_ms: Option<u64>,
     /// The etcd program
@@ -71,35 +71,35 @@ impl Plan {
     }
 
     /// A workload with this plan's warm-up and duration.
-    pub fn load(&self, workload: &Workload, pace: Pace) -> Load {
-        let [warm_up, span] = [self.warm_up, self.seconds].map(Duration::from_secs_f64);
-        Load { work: workload.work, pace, warm_up, span }
+    pub fn load(&self, workload: &Workload, mode: LoadMode) -> Load {
+        let [warm_up, duration] = [self.warm_up, self.seconds].map(Duration::from_secs_f64);
+        Load { work: workload.work, mode, warm_up, duration }
     }
 
     /// Measures each selected workload at every concurrency and rate, on a fresh cluster of each system.
-    pub fn measure(&self, systems: &[System], runtime: &Runtime) -> Vec<Figure> {
+    pub fn measure(&self, systems: &[System], runtime: &Runtime) -> Vec<Measurement> {
         let mut figures = Vec::new();
         for workload in WORKLOADS.iter().filter(|workload| self.includes(workload.name)) {
-            for &system in systems.iter().filter(|system| workload.is_for(**system)) {
+            for &system in systems.iter().filter(|system| workload.supports(**system)) {
                 let deployment = Deployment::start(system, workload, self, runtime);
-                let mut measure = |pace| {
-                    let figure = deployment.measure(workload, self.load(workload, pace));
-                    let rate = figure.seen.rate();
+                let mut measure = |mode| {
+                    let figure = deployment.measure(workload, self.load(workload, mode));
+                    let rate = figure.stats.rate();
                     figures.push(figure);
                     rate
                 };
                 for _ in 0..self.runs {
                     for &in_flight in &self.in_flight {
-                        measure(Pace::InFlight(in_flight));
+                        measure(LoadMode::InFlight(in_flight));
                     }
                     for &clients in &self.clients {
-                        measure(Pace::Clients(clients));
+                        measure(LoadMode::Clients(clients));
                     }
                 }
                 if let Some(mut rate) = self.from_rate
                     && ["puts", "gets"].contains(&workload.name)
                 {
-                    while measure(Pace::Rate(rate)) > 0.95 * f64::from(rate) {
+                    while measure(LoadMode::Rate(rate)) > 0.95 * f64::from(rate) {
                         rate *= 2;
                     }
                 }
@@ -110,17 +110,17 @@ impl Plan {
     }
 }
 
-/// Writes every key once, from that one on.
+/// Writes every key once, starting at `from`.
 pub async fn fill(data: &Data, from: u64, driver: &impl Driver) {
     const WRITERS: usize = 16;
-    // etcd takes no more than 1.5 MiB at once.
+    // etcd limits a request to 1.5 MiB.
     const BATCH_BYTES: usize = 1 << 20;
     let all: Vec<u64> = (from..data.keys).collect();
     let batches: Vec<_> = all.chunks((BATCH_BYTES / data.value_bytes).clamp(1, 100)).collect();
     let writer = async |writer: usize| {
-        let mut chance = SmallRng::seed_from_u64(writer as u64);
+        let mut rng = SmallRng::seed_from_u64(writer as u64);
         for batch in batches.iter().skip(writer).step_by(WRITERS) {
-            let pairs = batch.iter().map(|nth| (data.key(*nth), data.value(&mut chance)));
+            let pairs = batch.iter().map(|nth| (data.key(*nth), data.value(&mut rng)));
             let put = Operation::PutMany(pairs.collect());
             driver.call(writer, put).await.expect("keys are written");
         }

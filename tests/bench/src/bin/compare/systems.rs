@@ -4,14 +4,14 @@ use std::thread;
 use std::time::Duration;
 
 use bench::{peak_memory, written};
-use cluster::{Cluster, Network, Seat, Stage, eventually, patient};
+use cluster::{Cluster, Network, TestEnv, TestNode, eventually, retrying_client};
 use kvcore::api::{CallOptions, Client, Consistency, Node};
 use tokio::runtime::Runtime;
 
 use crate::etcd::Members;
-use crate::figures::Figure;
-use crate::grpc::{Plain, channel};
-use crate::load::{Driver, Load, Pace};
+use crate::figures::Measurement;
+use crate::grpc::{GrpcDriver, channel};
+use crate::load::{Driver, Load, LoadMode};
 use crate::operation::{Data, GROUPS, Operation};
 use crate::plan::{Plan, fill};
 use crate::usage::{wait_idle, wait_settled};
@@ -26,7 +26,7 @@ pub struct Deployment<'a> {
     data: Data,
     servers: Servers,
     /// Last, so that the directory outlives the servers.
-    _stage: Stage,
+    _env: TestEnv,
 }
 
 enum Servers {
@@ -47,7 +47,7 @@ impl<D: Driver> Driver for Clients<D> {
 impl<'a> Deployment<'a> {
     /// Starts a cluster in empty directories and writes every key once.
     pub fn start(system: System, workload: &Workload, plan: &Plan, runtime: &'a Runtime) -> Self {
-        let stage = Stage::new();
+        let env = TestEnv::new();
         let mut data = plan.data(workload);
         let one_way = |rtt_ms| Duration::from_millis(rtt_ms) / 2;
         let network = plan.rtt_ms.map(|rtt_ms| {
@@ -58,12 +58,12 @@ impl<'a> Deployment<'a> {
         let distant = network.as_ref().zip(plan.distant_rtt_ms.map(one_way));
         let servers = match system {
             System::Etcd => {
-                let members = Members::start_on(network.as_ref(), &plan.etcd, stage.path());
+                let members = Members::start_on(network.as_ref(), &plan.etcd, env.path());
                 if let Some((network, delay)) = distant {
                     let follower = (runtime.block_on(members.leader()) + 1) % 3;
                     network.delay_process(
                         members.pids()[follower],
-                        &members.listens[follower][0],
+                        &members.bind_addresses[follower][0],
                         delay,
                     );
                 }
@@ -72,45 +72,48 @@ impl<'a> Deployment<'a> {
             }
             System::Embedded => {
                 assert!(network.is_none(), "--rtt-ms does not apply to an embedded node");
-                let cluster = Cluster::of(&stage, 2, &[]);
-                let node = cluster.member(stage.path());
-                wait_even(&node);
+                let cluster = Cluster::of(&env, 2, &[]);
+                let node = cluster.member(env.path());
+                wait_balanced(&node);
                 let client = node.client().expect("the node is open");
                 runtime.block_on(fill(&data, 0, &client));
-                data.near = (0..data.keys).filter(|nth| is_near(&client, &data, *nth)).collect();
+                data.local_keys =
+                    (0..data.keys).filter(|nth| is_local(&client, &data, *nth)).collect();
                 Servers::Distkv(cluster, Some(node))
             }
             System::Distkv | System::Auto | System::Grpc => {
-                let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")));
-                let seats = seats.map(|seat| network.iter().fold(seat, Seat::on_network));
+                let specs = (0..3).map(|nth| env.node(&format!("node-{nth}")));
+                let specs = specs.map(|spec| network.iter().fold(spec, TestNode::on_network));
                 let auto = (system == System::Auto).then_some("--partitions=auto");
-                let cluster = Cluster::found(seats.collect(), auto.as_slice());
-                cluster.wait_even(TIMEOUT);
+                let cluster = Cluster::bootstrap(specs.collect(), auto.as_slice());
+                cluster.wait_balanced(TIMEOUT);
                 if let Some((network, delay)) = distant {
                     // The first node, because it leads with any number of partitions.
                     network.delay_process(
-                        cluster.seats[0].pid(),
-                        cluster.seats[0].listens(),
+                        cluster.nodes[0].pid(),
+                        cluster.nodes[0].listen_address(),
                         delay,
                     );
                     // A node that is hardly farther than the others keeps its leaders.
                     if plan.distant_rtt_ms > plan.rtt_ms.map(|near| 2 * near + 8) {
                         eventually(TIMEOUT, "leaders to leave the distant node", || {
-                            let led = cluster.seats[0].led()?;
+                            let led = cluster.nodes[0].led_partitions()?;
                             if led.is_empty() { Ok(()) } else { Err(format!("it leads {led:?}")) }
                         });
                     }
                 }
-                let client = patient(&cluster.endpoints());
+                let client = retrying_client(&cluster.endpoints());
                 if workload.grouped {
                     client.colocate(GROUPS.into(), 1, CallOptions::default()).wait().unwrap();
                 }
                 runtime.block_on(fill(&data, 0, &client));
                 if !workload.work.writes() {
-                    // The first scans have the write buffers flushed, which is part of the fill.
-                    let pids: Vec<_> = cluster.seats.iter().map(Seat::pid).collect();
-                    let load =
-                        Load { span: Duration::ZERO, ..plan.load(workload, Pace::InFlight(1)) };
+                    // The first scans flush the write buffers, which is part of the fill.
+                    let pids: Vec<_> = cluster.nodes.iter().map(TestNode::pid).collect();
+                    let load = Load {
+                        duration: Duration::ZERO,
+                        ..plan.load(workload, LoadMode::InFlight(1))
+                    };
                     runtime.block_on(load.run(&client, &data, &pids));
                     wait_settled(&pids);
                 }
@@ -118,23 +121,23 @@ impl<'a> Deployment<'a> {
                 Servers::Distkv(cluster, None)
             }
         };
-        Deployment { system, runtime, data, servers, _stage: stage }
+        Deployment { system, runtime, data, servers, _env: env }
     }
 
     /// Lets the cluster settle, runs one load with new clients and prints the result.
-    pub fn measure(&self, workload: &'static Workload, load: Load) -> Figure {
+    pub fn measure(&self, workload: &'static Workload, load: Load) -> Measurement {
         let (runtime, data) = (self.runtime, &self.data);
         let pids: Vec<u32> = match &self.servers {
             Servers::Etcd(members) => {
                 runtime.block_on(members.compact());
                 members.pids()
             }
-            Servers::Distkv(cluster, _) => cluster.seats.iter().map(Seat::pid).collect(),
+            Servers::Distkv(cluster, _) => cluster.nodes.iter().map(TestNode::pid).collect(),
         };
         wait_idle(&pids);
         let written_before = written(&std::env::temp_dir());
-        let count = if let Pace::Clients(count) = load.pace { count } else { 1 };
-        let mut seen = match &self.servers {
+        let count = if let LoadMode::Clients(count) = load.mode { count } else { 1 };
+        let mut stats = match &self.servers {
             Servers::Etcd(members) => runtime.block_on(async {
                 let leader = members.leader().await;
                 let clients = Clients((0..count).map(|_| members.client(leader)).collect());
@@ -146,27 +149,28 @@ impl<'a> Deployment<'a> {
             }
             Servers::Distkv(cluster, None) if self.system == System::Grpc => {
                 runtime.block_on(async {
-                    let nodes = cluster.seats.iter().cycle().take(count.max(cluster.seats.len()));
-                    let plain = Plain(nodes.map(|node| channel(&node.address)).collect());
-                    load.run(&plain, data, &pids).await
+                    let nodes = cluster.nodes.iter().cycle().take(count.max(cluster.nodes.len()));
+                    let driver = GrpcDriver(nodes.map(|node| channel(&node.address)).collect());
+                    load.run(&driver, data, &pids).await
                 })
             }
             Servers::Distkv(cluster, None) => {
-                let clients = Clients((0..count).map(|_| patient(&cluster.endpoints())).collect());
-                let seen = runtime.block_on(load.run(&clients, data, &pids));
+                let clients =
+                    Clients((0..count).map(|_| retrying_client(&cluster.endpoints())).collect());
+                let stats = runtime.block_on(load.run(&clients, data, &pids));
                 for client in clients.0 {
                     client.close();
                 }
-                seen
+                stats
             }
         };
         if workload.work.writes() {
             // Flushes and compactions that outlast the load are part of its cost.
             wait_idle(&pids);
         }
-        seen.disk_bytes = written(&std::env::temp_dir()).saturating_sub(written_before);
-        seen.peak_memory = pids.iter().map(|pid| peak_memory(*pid)).max().unwrap_or_default();
-        let figure = Figure::new(self.system, workload, load.pace, seen);
+        stats.disk_bytes = written(&std::env::temp_dir()).saturating_sub(written_before);
+        stats.peak_memory = pids.iter().map(|pid| peak_memory(*pid)).max().unwrap_or_default();
+        let figure = Measurement::new(self.system, workload, load.mode, stats);
         println!("{figure}");
         figure
     }
@@ -178,15 +182,15 @@ impl<'a> Deployment<'a> {
             node.close().expect("the node closes");
         }
         thread::scope(|scope| {
-            for seat in &mut cluster.seats {
-                scope.spawn(|| seat.ask_to_end("TERM"));
+            for spec in &mut cluster.nodes {
+                scope.spawn(|| spec.stop("TERM"));
             }
         });
     }
 }
 
 /// Waits until a node in this process leads its share.
-pub fn wait_even(node: &Node) {
+pub fn wait_balanced(node: &Node) {
     let client = node.client().expect("the node is open");
     eventually(TIMEOUT, "leaders to be spread evenly", || {
         let ring = client.ring().wait().map_err(|error| error.to_string())?;
@@ -196,8 +200,8 @@ pub fn wait_even(node: &Node) {
     });
 }
 
-/// Whether the node in this process leads a key: then its leader's lease is enough to answer at once.
-fn is_near(client: &Client, data: &Data, nth: u64) -> bool {
+/// Whether the in-process node leads a key, in which case a lease read completes immediately.
+fn is_local(client: &Client, data: &Data, nth: u64) -> bool {
     let options = CallOptions { consistency: Consistency::Lease, ..CallOptions::default() };
     client.get(data.key(nth), options).is_ready()
 }

@@ -11,15 +11,17 @@ use crate::operation::{Data, Operation};
 const BATCH: u64 = 100;
 /// Keys in a scan.
 const SCAN: u64 = 100;
+/// The error of a read that did not find a written key.
+pub const MISSING_KEY: &str = "a key is missing";
 
-/// The same for each caller.
+/// The operations that each caller repeats.
 #[derive(Clone, Copy, Debug)]
 pub enum Work {
     /// Sets keys at random.
     Puts,
     /// Sets many keys at random in one call.
     Batches,
-    /// Sets a key of the caller's own if nobody else has.
+    /// Compare-and-swap on the caller's own key.
     Swaps,
     /// Sets two random keys atomically.
     Commits,
@@ -27,18 +29,18 @@ pub enum Work {
     Transfers,
     /// Reads keys at random.
     Gets(Consistency),
-    /// Reads keys at random by the lease of a leader in this process.
-    NearGets,
-    /// Reads many keys that follow each other.
+    /// Lease reads of random keys whose leader is in this process.
+    LocalGets,
+    /// Reads a range of consecutive keys.
     Scans,
-    /// A mix after the Yahoo! Cloud Serving Benchmark.
+    /// A YCSB workload.
     Mix(Mix),
 }
 
-/// Two kinds of steps, and how often the first one is taken.
+/// Two kinds of steps, and the probability of the first.
 #[derive(Clone, Copy, Debug)]
 pub struct Mix {
-    usual: Step,
+    primary: Step,
     share: f64,
     other: Step,
 }
@@ -54,59 +56,56 @@ enum Step {
 }
 
 impl Mix {
-    pub const A: Mix = Mix { usual: Step::Read, share: 0.5, other: Step::Update };
-    pub const B: Mix = Mix { usual: Step::Read, share: 0.95, other: Step::Update };
-    pub const C: Mix = Mix { usual: Step::Read, share: 1.0, other: Step::Update };
-    pub const D: Mix = Mix { usual: Step::ReadRecent, share: 0.95, other: Step::Insert };
-    pub const E: Mix = Mix { usual: Step::Scan, share: 0.95, other: Step::Insert };
-    pub const F: Mix = Mix { usual: Step::Read, share: 0.5, other: Step::Modify };
+    pub const A: Mix = Mix { primary: Step::Read, share: 0.5, other: Step::Update };
+    pub const B: Mix = Mix { primary: Step::Read, share: 0.95, other: Step::Update };
+    pub const C: Mix = Mix { primary: Step::Read, share: 1.0, other: Step::Update };
+    pub const D: Mix = Mix { primary: Step::ReadRecent, share: 0.95, other: Step::Insert };
+    pub const E: Mix = Mix { primary: Step::Scan, share: 0.95, other: Step::Insert };
+    pub const F: Mix = Mix { primary: Step::Read, share: 0.5, other: Step::Modify };
 }
 
 impl Work {
     /// Whether it can change the data.
     pub fn writes(self) -> bool {
-        !matches!(self, Work::Gets(_) | Work::NearGets | Work::Scans)
+        !matches!(self, Work::Gets(_) | Work::LocalGets | Work::Scans)
     }
 
-    /// How many keys a step is about, where each of them counts.
+    /// The operations that one step counts as.
     pub fn weight(self) -> u64 {
         if matches!(self, Work::Batches) { BATCH } else { 1 }
     }
 }
 
-/// Who works.
+/// The state of one sequential caller.
 pub struct Caller {
     number: usize,
-    chance: SmallRng,
-    /// What its own key has, if it knows.
+    rng: SmallRng,
+    /// The revision of the caller's own key, if known.
     revision: Option<u64>,
 }
 
 impl Caller {
     pub fn new(number: usize, data: &Data) -> Caller {
-        Caller { number, chance: SmallRng::seed_from_u64(data.next_seed()), revision: None }
+        Caller { number, rng: SmallRng::seed_from_u64(data.next_seed()), revision: None }
     }
 
-    /// Takes a step.
-    ///
-    /// # Errors
-    /// What went wrong, in words.
+    /// Runs one step of `work`.
     pub async fn step(
         &mut self,
         work: Work,
         data: &Data,
         driver: &impl Driver,
     ) -> Result<(), String> {
-        let chance = &mut self.chance;
+        let rng = &mut self.rng;
         let call = |operation| driver.call(self.number, operation);
         match work {
             Work::Puts => {
-                let key = data.any_key(chance);
-                call(Operation::Put(key, data.value(chance))).await?;
+                let key = data.any_key(rng);
+                call(Operation::Put(key, data.value(rng))).await?;
             }
             Work::Batches => {
-                let pairs = data.any_keys(BATCH, chance).into_iter();
-                let pairs = pairs.map(|key| (key, data.value(chance))).collect();
+                let pairs = data.any_keys(BATCH, rng).into_iter();
+                let pairs = pairs.map(|key| (key, data.value(rng))).collect();
                 call(Operation::PutMany(pairs)).await?;
             }
             Work::Swaps => {
@@ -115,15 +114,17 @@ impl Caller {
                     Some(revision) => revision,
                     None => call(Operation::Get(key.clone(), Consistency::Linearizable)).await?,
                 };
-                let swap = Operation::Swap(key, data.value(chance), revision);
+                let swap = Operation::Swap(key, data.value(rng), revision);
                 self.revision = Some(call(swap).await?);
             }
             Work::Commits => {
-                let writes = data.two_keys(chance).map(|key| (key, data.value(chance), None));
-                there(call(Operation::Commit(writes.into())).await?)?;
+                let writes = data.two_keys(rng).map(|key| (key, data.value(rng), None));
+                if call(Operation::Commit(writes.into())).await? == 0 {
+                    return Err("an unconditional commit conflicted".into());
+                }
             }
             Work::Transfers => {
-                let keys = data.two_keys(chance);
+                let keys = data.two_keys(rng);
                 loop {
                     let [first, second] = keys
                         .clone()
@@ -132,61 +133,61 @@ impl Caller {
                         futures::future::try_join(first, second).await?.into();
                     let writes = keys.iter().zip(revisions);
                     let writes = writes
-                        .map(|(key, revision)| (key.clone(), data.value(chance), Some(revision)));
+                        .map(|(key, revision)| (key.clone(), data.value(rng), Some(revision)));
                     if call(Operation::Commit(writes.collect())).await? != 0 {
                         break;
                     }
                 }
             }
             Work::Gets(consistency) => {
-                there(call(Operation::Get(data.any_key(chance), consistency)).await?)?;
+                ensure_found(call(Operation::Get(data.any_key(rng), consistency)).await?)?;
             }
-            Work::NearGets => {
-                let get = Operation::Get(data.near_key(chance), Consistency::Lease);
-                there(call(get).await?)?;
+            Work::LocalGets => {
+                let get = Operation::Get(data.local_key(rng), Consistency::Lease);
+                ensure_found(call(get).await?)?;
             }
             Work::Scans => {
-                let (start, end) = data.any_range(SCAN, chance);
-                there(call(Operation::Scan(start, end)).await?)?;
+                let (start, end) = data.any_range(SCAN, rng);
+                ensure_found(call(Operation::Scan(start, end)).await?)?;
             }
             Work::Mix(mix) => {
-                let step = if chance.random_bool(mix.share) { mix.usual } else { mix.other };
-                step.take(data, chance, call).await?;
+                let step = if rng.random_bool(mix.share) { mix.primary } else { mix.other };
+                step.run(data, rng, call).await?;
             }
         }
         Ok(())
     }
 }
 
-fn there(revision: u64) -> Result<(), String> {
-    if revision == 0 { Err("a key is missing".into()) } else { Ok(()) }
+fn ensure_found(revision: u64) -> Result<(), String> {
+    if revision == 0 { Err(MISSING_KEY.into()) } else { Ok(()) }
 }
 
 impl Step {
-    async fn take(
+    async fn run(
         self,
         data: &Data,
-        chance: &mut SmallRng,
+        rng: &mut SmallRng,
         call: impl AsyncFn(Operation) -> Result<u64, String>,
     ) -> Result<u64, String> {
         let get = |key| Operation::Get(key, Consistency::Linearizable);
         match self {
-            Step::Read => call(get(data.popular_key(chance))).await,
-            Step::ReadRecent => call(get(data.recent_key(chance))).await,
+            Step::Read => call(get(data.popular_key(rng))).await,
+            Step::ReadRecent => call(get(data.recent_key(rng))).await,
             Step::Update => {
-                let key = data.popular_key(chance);
-                call(Operation::Put(key, data.value(chance))).await
+                let key = data.popular_key(rng);
+                call(Operation::Put(key, data.value(rng))).await
             }
-            Step::Insert => call(Operation::Put(data.next_key(), data.value(chance))).await,
+            Step::Insert => call(Operation::Put(data.next_key(), data.value(rng))).await,
             Step::Scan => {
-                let count = chance.random_range(1..=SCAN);
-                let (start, end) = data.popular_range(count, chance);
+                let count = rng.random_range(1..=SCAN);
+                let (start, end) = data.popular_range(count, rng);
                 call(Operation::Scan(start, end)).await
             }
             Step::Modify => {
-                let key = data.popular_key(chance);
+                let key = data.popular_key(rng);
                 call(get(key.clone())).await?;
-                call(Operation::Put(key, data.value(chance))).await
+                call(Operation::Put(key, data.value(rng))).await
             }
         }
     }

@@ -5,18 +5,18 @@ use kvcore::api::Consistency;
 
 use crate::work::{Mix, Work};
 
-/// What is called, and how.
+/// A system under test and its client type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
     /// distkv, through a thin client
     Distkv,
     /// The same with `--partitions auto`
     Auto,
-    /// distkv, through a client over one of the nodes, which is in the same process
+    /// distkv, through an in-process node
     Embedded,
-    /// distkv, in plain gRPC calls
+    /// distkv, through its gRPC API
     Grpc,
-    /// etcd, in plain gRPC calls, which are all it has
+    /// etcd, through its gRPC API
     Etcd,
 }
 
@@ -32,35 +32,33 @@ impl System {
     }
 }
 
-/// A load by its name.
+/// A named workload.
 #[derive(Debug)]
 pub struct Workload {
     pub name: &'static str,
     pub work: Work,
-    /// Bytes of each value.
     pub value_bytes: usize,
-    /// The load on etcd that it is compared with: the same, if etcd has it.
-    pub against: &'static str,
+    /// The etcd workload to compare with: the same one, if etcd supports it.
+    pub baseline: &'static str,
     /// Whether each step stays within one key group. etcd gets the same keys.
     pub grouped: bool,
-    /// Who has it.
     systems: &'static [System],
 }
 
 const BOTH: &[System] = &[System::Distkv, System::Etcd];
 const ALL: &[System] = &[System::Distkv, System::Embedded, System::Grpc, System::Etcd];
-const OURS: &[System] = &[System::Distkv, System::Embedded];
+const NATIVE: &[System] = &[System::Distkv, System::Embedded];
 
 const fn load(name: &'static str, work: Work, systems: &'static [System]) -> Workload {
-    Workload { name, work, value_bytes: VALUE_BYTES, against: name, grouped: false, systems }
+    Workload { name, work, value_bytes: VALUE_BYTES, baseline: name, grouped: false, systems }
 }
 
-/// All there are, in the order in which they come.
+/// All workloads, in run order.
 pub const WORKLOADS: &[Workload] = &[
     load("puts", Work::Puts, ALL),
     load("gets", Work::Gets(Consistency::Linearizable), ALL),
-    Workload { against: "gets", ..load("lease-gets", Work::Gets(Consistency::Lease), OURS) },
-    Workload { against: "gets", ..load("near-gets", Work::NearGets, &[System::Embedded]) },
+    Workload { baseline: "gets", ..load("lease-gets", Work::Gets(Consistency::Lease), NATIVE) },
+    Workload { baseline: "gets", ..load("near-gets", Work::LocalGets, &[System::Embedded]) },
     load("stale-gets", Work::Gets(Consistency::Stale), BOTH),
     load("batches", Work::Batches, BOTH),
     load("swaps", Work::Swaps, BOTH),
@@ -93,8 +91,7 @@ impl Workload {
         WORKLOADS.iter().find(|workload| workload.name == name).expect("a known workload")
     }
 
-    /// Whether it is for a system.
-    pub fn is_for(&self, system: System) -> bool {
+    pub fn supports(&self, system: System) -> bool {
         self.systems.contains(&if system == System::Auto { System::Distkv } else { system })
     }
 }

@@ -1,7 +1,7 @@
 //! One interface to the clusters, watches and locks of both systems.
 
 use bytes::Bytes;
-use cluster::{Cluster, Seat, Stage, patient};
+use cluster::{Cluster, TestEnv, TestNode, retrying_client};
 use futures::future::join_all;
 use kvcore::api::{Client, Lock, Watch, WatchOptions};
 
@@ -13,19 +13,19 @@ use crate::workload::{System, VALUE_BYTES};
 
 /// Three server processes with default settings. The directory is last, so that it outlives them.
 pub enum Servers {
-    Etcd { members: Members, leader: usize, _stage: Stage },
-    Distkv { cluster: Cluster, _stage: Stage },
+    Etcd { members: Members, leader: usize, _env: TestEnv },
+    Distkv { cluster: Cluster, _env: TestEnv },
 }
 
 impl Servers {
     pub fn start(system: System, benchmark: &Benchmark<'_>) -> Servers {
-        let stage = Stage::new();
+        let env = TestEnv::new();
         if system == System::Etcd {
-            let members = Members::start(&benchmark.plan.etcd, stage.path());
+            let members = Members::start(&benchmark.plan.etcd, env.path());
             let leader = benchmark.runtime.block_on(members.leader());
-            return Servers::Etcd { members, leader, _stage: stage };
+            return Servers::Etcd { members, leader, _env: env };
         }
-        Servers::Distkv { cluster: start_distkv(&stage), _stage: stage }
+        Servers::Distkv { cluster: start_distkv(&env), _env: env }
     }
 
     pub fn system(&self) -> System {
@@ -38,18 +38,20 @@ impl Servers {
     pub fn pids(&self) -> Vec<u32> {
         match self {
             Servers::Etcd { members, .. } => members.pids(),
-            Servers::Distkv { cluster, .. } => cluster.seats.iter().map(Seat::pid).collect(),
+            Servers::Distkv { cluster, .. } => cluster.nodes.iter().map(TestNode::pid).collect(),
         }
     }
 
-    /// New connections for `runtime`. The first is to etcd's leader, and the others go round its members.
+    /// New connections for `runtime`. The first is to etcd's leader, and the others to its members round-robin.
     pub fn connect(&self, count: usize, runtime: &tokio::runtime::Runtime) -> Vec<Connection> {
         let connect = |nth| match self {
             Servers::Etcd { members, leader, .. } => {
                 let _entered = runtime.enter();
                 Connection::Etcd(members.client((leader + nth) % 3))
             }
-            Servers::Distkv { cluster, .. } => Connection::Distkv(patient(&cluster.endpoints())),
+            Servers::Distkv { cluster, .. } => {
+                Connection::Distkv(retrying_client(&cluster.endpoints()))
+            }
         };
         (0..count).map(connect).collect()
     }
@@ -61,13 +63,13 @@ impl Servers {
 }
 
 /// Starts three nodes and waits until their leaders are balanced.
-pub fn start_distkv(stage: &Stage) -> Cluster {
-    let cluster = Cluster::of(stage, 3, &[]);
-    cluster.wait_even(TIMEOUT);
+pub fn start_distkv(env: &TestEnv) -> Cluster {
+    let cluster = Cluster::of(env, 3, &[]);
+    cluster.wait_balanced(TIMEOUT);
     cluster
 }
 
-/// A value of the usual size that starts with a sequence number.
+/// A value of the default size that starts with a sequence number.
 pub fn value(sequence: u64) -> Bytes {
     let mut value = sequence.to_be_bytes().to_vec();
     value.resize(VALUE_BYTES, 7);
@@ -169,12 +171,12 @@ pub enum Locker<'a> {
 }
 
 impl<'a> Locker<'a> {
-    pub async fn lock(&self, name: Bytes) -> Held<'a> {
+    pub async fn lock(&self, name: Bytes) -> LockGuard<'a> {
         match *self {
             Locker::Etcd(etcd, lease) => {
-                Held::Etcd(etcd, etcd_calls::lock(etcd, name, lease).await)
+                LockGuard::Etcd(etcd, etcd_calls::lock(etcd, name, lease).await)
             }
-            Locker::Distkv(client) => Held::Distkv(
+            Locker::Distkv(client) => LockGuard::Distkv(
                 client.lock(name, TIMEOUT, Some(TIMEOUT)).await.expect("the lock is acquired"),
             ),
         }
@@ -182,16 +184,16 @@ impl<'a> Locker<'a> {
 }
 
 /// An acquired lock.
-pub enum Held<'a> {
+pub enum LockGuard<'a> {
     Etcd(&'a Etcd, Bytes),
     Distkv(Lock),
 }
 
-impl Held<'_> {
+impl LockGuard<'_> {
     pub async fn release(self) {
         match self {
-            Held::Etcd(etcd, key) => etcd_calls::unlock(etcd, key).await,
-            Held::Distkv(lock) => assert!(lock.release().await.expect("the lock is released")),
+            LockGuard::Etcd(etcd, key) => etcd_calls::unlock(etcd, key).await,
+            LockGuard::Distkv(lock) => assert!(lock.release().await.expect("the lock is released")),
         }
     }
 }

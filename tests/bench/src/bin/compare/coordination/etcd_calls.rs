@@ -8,8 +8,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
-use crate::etcd::Etcd;
-use crate::grpc::ask;
+use crate::etcd::{Etcd, Pair};
+use crate::grpc::unary;
 
 /// Longer than any run, so that the lease needs no renewal.
 const LEASE_SECONDS: i64 = 3600;
@@ -62,25 +62,28 @@ impl Watchers {
 
 /// Grants a lease and returns its id.
 pub async fn grant(etcd: &Etcd) -> i64 {
-    let lease =
-        ask::<_, Granted>(&etcd.0, "/etcdserverpb.Lease/LeaseGrant", Grant { ttl: LEASE_SECONDS })
-            .await;
+    let lease = unary::<_, Granted>(
+        &etcd.0,
+        "/etcdserverpb.Lease/LeaseGrant",
+        Grant { ttl: LEASE_SECONDS },
+    )
+    .await;
     lease.expect("etcd grants a lease").id
 }
 
 /// Waits for a lock, and returns the key that releases it.
 pub async fn lock(etcd: &Etcd, name: Bytes, lease: i64) -> Bytes {
-    let locked = ask::<_, Locked>(&etcd.0, "/v3lockpb.Lock/Lock", Lock { name, lease }).await;
+    let locked = unary::<_, Locked>(&etcd.0, "/v3lockpb.Lock/Lock", Lock { name, lease }).await;
     locked.expect("etcd grants the lock").key
 }
 
 pub async fn unlock(etcd: &Etcd, key: Bytes) {
-    ask::<_, ()>(&etcd.0, "/v3lockpb.Lock/Unlock", Unlock { key })
+    unary::<_, ()>(&etcd.0, "/v3lockpb.Lock/Unlock", Unlock { key })
         .await
         .expect("etcd releases the lock");
 }
 
-// The fields that are needed of etcd's `rpc.proto`, `kv.proto` and `v3lock.proto`.
+// The required subset of etcd's `rpc.proto`, `kv.proto` and `v3lock.proto`.
 
 #[derive(Clone, PartialEq, Message)]
 struct WatchRequest {
@@ -112,14 +115,6 @@ struct WatchResponse {
 struct Event {
     #[prost(message, optional, tag = "2")]
     kv: Option<Pair>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Pair {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bench::Latencies;
 use bytes::Bytes;
-use cluster::{Stage, patient};
+use cluster::{TestEnv, retrying_client};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvcore::api::{CallOptions, Change, Client, ClientOptions, Consistency, Expiry};
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, sleep_until};
 
 use super::connection::{start_distkv, value};
-use super::{Benchmark, TIMEOUT, millis};
+use super::{Benchmark, TIMEOUT};
 
 const PREFIX: &str = "expiring/";
 const BATCH: u64 = 1000;
@@ -36,7 +36,7 @@ const EXPIRY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The outcomes of puts and gets.
 #[derive(Default)]
 struct Calls {
-    /// Of all calls, including failed ones.
+    /// Includes failed calls.
     latencies: Latencies,
     failed: u64,
     reason: Option<String>,
@@ -44,9 +44,9 @@ struct Calls {
 
 pub fn run(benchmark: &Benchmark<'_>) -> Result<Value, String> {
     let keys = benchmark.sizes.expiring_keys;
-    let stage = Stage::new();
-    let cluster = start_distkv(&stage);
-    let loader = patient(&cluster.endpoints());
+    let env = TestEnv::new();
+    let cluster = start_distkv(&env);
+    let loader = retrying_client(&cluster.endpoints());
     // With the default timeout, so that a call fails when it would for a user.
     let client = Client::connect(&cluster.endpoints(), ClientOptions::default())
         .wait()
@@ -61,7 +61,7 @@ pub fn run(benchmark: &Benchmark<'_>) -> Result<Value, String> {
     let mut results = json!({ "keys": keys, "seconds": gone.as_secs_f64() });
     for (phase, Calls { latencies, failed, reason }) in [("before", before), ("during", during)] {
         let calls = latencies.count();
-        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|quantile| millis(&latencies, quantile));
+        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|fraction| latencies.quantile_ms(fraction));
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
         println!(
             "{name}, {phase}: {failed} of {calls} calls failed{reason}, p50 {p50:.2} ms, p99 {p99:.2} ms, max {max:.0} ms"
@@ -79,16 +79,16 @@ async fn measure(
     keys: u64,
     baseline: Duration,
 ) -> Result<([Calls; 2], Duration), String> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let trial = keys.div_ceil(TRIAL).max(BATCH * BATCHES_IN_FLIGHT as u64).min(keys).max(1);
-    load(loader, "trial/", trial, begun + Duration::from_secs(86_400)).await?;
-    let estimate = begun.elapsed().mul_f64(keys as f64 / trial as f64);
+    load(loader, "trial/", trial, started + Duration::from_secs(86_400)).await?;
+    let estimate = started.elapsed().mul_f64(keys as f64 / trial as f64);
     // The trial's keys fit into the memtable, so they load about twice as fast.
     let deadline = Instant::now() + 3 * estimate + baseline + Duration::from_secs(5);
-    let begun = Instant::now();
+    let started = Instant::now();
     load(loader, PREFIX, keys, deadline).await?;
-    let (took, stored) = (begun.elapsed(), count(loader).await);
-    println!("{keys} keys expiring: loaded in {took:.1?}, estimated {estimate:.1?}");
+    let (elapsed, stored) = (started.elapsed(), count(loader).await);
+    println!("{keys} keys expiring: loaded in {elapsed:.1?}, estimated {estimate:.1?}");
     if Instant::now() + baseline / 2 > deadline {
         return Err("the expiring keys took much longer to load than the trial predicted".into());
     }
@@ -136,7 +136,7 @@ async fn wait_until_gone(client: &Client, keys: u64) {
     let spread = (0..keys).step_by((keys as usize).div_ceil(SAMPLE).max(1));
     let sample: Vec<_> =
         (0..keys).rev().take(SAMPLE).chain(spread).map(|nth| key(PREFIX, nth)).collect();
-    // Any other read would delete the keys that it asks for.
+    // Any other consistency level would delete the expired keys that it reads.
     let stale = CallOptions { consistency: Consistency::Stale, ..CallOptions::default() };
     loop {
         let found = client.get_many(sample.clone(), stale.clone()).await;
@@ -153,12 +153,12 @@ async fn call(client: &Client, stop: impl Fn() -> bool) -> Calls {
     let caller = async |caller: u64| {
         let mut calls = Calls::default();
         for nth in (0..).take_while(|_| !stop()) {
-            let (key, begun) = (key("other/", caller * 1000 + nth / 2 % 1000), Instant::now());
+            let (key, started) = (key("other/", caller * 1000 + nth / 2 % 1000), Instant::now());
             let error = match nth % 2 {
                 0 => client.put(key, value(nth), CallOptions::default()).await.err(),
                 _ => client.get(key, CallOptions::default()).await.err(),
             };
-            calls.latencies.note(begun.elapsed());
+            calls.latencies.record(started.elapsed());
             if let Some(error) = error {
                 calls.failed += 1;
                 calls.reason = Some(error.to_string());

@@ -19,14 +19,14 @@ use super::{Benchmark, TIMEOUT, ratio};
 const WRITERS: usize = 16;
 
 /// Connections that open their watchers at the same time.
-const OPENING: usize = 32;
+const OPEN_CONCURRENCY: usize = 32;
 
 #[derive(Default)]
 struct Total {
     verified: u64,
     missing: u64,
     time: Duration,
-    /// The part of it until the last put was acknowledged.
+    /// The time until the last put was acknowledged.
     writing: Duration,
 }
 
@@ -59,7 +59,8 @@ pub fn run(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
                     .iter()
                     .enumerate()
                     .map(|(nth, connection)| connection.watch(&prefix, share(nth)));
-                let events = stream::iter(opening).buffer_unordered(OPENING).concat().await;
+                let events =
+                    stream::iter(opening).buffer_unordered(OPEN_CONCURRENCY).concat().await;
                 turn(&writer, &prefix, events, puts as u64, total).await;
             });
         });
@@ -93,7 +94,7 @@ async fn turn(
         events.iter().map(|events| events.watchers() as u64).sum::<u64>() * puts * WRITERS as u64;
     let receivers: Vec<_> =
         events.into_iter().map(|events| tokio::spawn(receive(events, puts))).collect();
-    let begun = Instant::now();
+    let started = Instant::now();
     let write = async |nth: usize| {
         let key = Bytes::from([prefix.as_bytes(), &[nth as u8]].concat());
         for sequence in 0..puts {
@@ -101,10 +102,10 @@ async fn turn(
         }
     };
     join_all((0..WRITERS).map(write)).await;
-    total.writing += begun.elapsed();
+    total.writing += started.elapsed();
     // The watchers stay open until all have finished, so that closing them is not measured.
     let received: Vec<_> = join_all(receivers).await.into_iter().map(Result::unwrap).collect();
-    total.time += begun.elapsed();
+    total.time += started.elapsed();
     let verified: u64 = received.iter().map(|(tally, _)| tally.verified).sum();
     total.verified += verified;
     total.missing += expected - verified;

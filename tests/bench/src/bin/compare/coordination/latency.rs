@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Locker, Servers, sequence, value};
-use super::{Benchmark, TIMEOUT, millis, ratio};
+use super::{Benchmark, TIMEOUT, ratio};
 use crate::workload::System;
 
 /// Enough keys to cover all partitions.
@@ -37,14 +37,17 @@ pub fn put_to_event(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
             let step = async || {
                 count += 1;
                 let (key, value) = (Bytes::from(format!("{prefix}{}", count % KEYS)), value(count));
-                let begun = Instant::now();
+                let started = Instant::now();
                 let receive = async {
-                    let mut seen = None;
-                    while seen.is_none() {
-                        events.receive(|_, _, value| seen = Some(sequence(value))).await.unwrap();
+                    let mut received = None;
+                    while received.is_none() {
+                        events
+                            .receive(|_, _, value| received = Some(sequence(value)))
+                            .await
+                            .unwrap();
                     }
-                    assert_eq!(seen, Some(Some(count)), "the event is that of the put");
-                    begun.elapsed()
+                    assert_eq!(received, Some(Some(count)), "the event does not match the put");
+                    started.elapsed()
                 };
                 tokio::join!(writer.put(key, value), receive).1
             };
@@ -86,13 +89,13 @@ async fn alternate(
             sleep(QUEUEING).await;
             let turn = one_at_a_time.lock().await;
             sleep(PAUSE).await;
-            let begun = Instant::now();
+            let started = Instant::now();
             held.take().unwrap().release().await;
-            (begun, turn)
+            (started, turn)
         };
-        let ((next, acquired), (begun, _turn)) = tokio::join!(acquire, release);
+        let ((next, acquired), (started, _turn)) = tokio::join!(acquire, release);
         held = Some(next);
-        acquired.checked_duration_since(begun).expect("the lock has one holder at a time")
+        acquired.checked_duration_since(started).expect("the lock has one holder at a time")
     };
     let mut latencies = Latencies::default();
     // Most of the time goes to pauses, so a p99 needs longer turns.
@@ -109,9 +112,9 @@ async fn sample(
     mut step: impl AsyncFnMut() -> Duration,
 ) {
     for (seconds, latencies) in [(warm_up, &mut Latencies::default()), (seconds, latencies)] {
-        let begun = Instant::now();
-        while begun.elapsed().as_secs_f64() < seconds {
-            latencies.note(timeout(TIMEOUT, step()).await.expect("the step completes"));
+        let started = Instant::now();
+        while started.elapsed().as_secs_f64() < seconds {
+            latencies.record(timeout(TIMEOUT, step()).await.expect("the step completes"));
         }
     }
 }
@@ -120,11 +123,11 @@ fn report(name: &str, totals: &[(System, Latencies)]) -> Value {
     let mut results = json!({});
     for (system, latencies) in totals {
         let (system, samples) = (system.name(), latencies.count());
-        let [p50, p99] = [0.5, 0.99].map(|quantile| millis(latencies, quantile));
+        let [p50, p99] = [0.5, 0.99].map(|fraction| latencies.quantile_ms(fraction));
         println!("{name}, {system}: p50 {p50:.2} ms, p99 {p99:.2} ms, {samples} samples");
         results[system] = json!({ "p50_ms": p50, "p99_ms": p99, "samples": samples });
     }
-    let ratios = [0.5, 0.99].map(|quantile| ratio(totals, |latencies| millis(latencies, quantile)));
+    let ratios = [0.5, 0.99].map(|fraction| ratio(totals, |total| total.quantile_ms(fraction)));
     if let [Some(p50), Some(p99)] = ratios {
         println!("{name}, distkv / etcd: p50 {p50:.2}, p99 {p99:.2} (lower is better)");
     }

@@ -13,7 +13,6 @@ mod latency;
 
 use std::time::Duration;
 
-use bench::Latencies;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -137,15 +136,23 @@ impl Benchmark<'_> {
     }
 }
 
+/// Fails if distkv lost watch events, or if a call failed in the expiry benchmark.
+pub fn verify(results: &Value) -> Result<(), String> {
+    let positive = |count: &Value| count.as_u64().is_some_and(|count| count > 0);
+    let mut layouts = results["fanout"].as_array().into_iter().flatten();
+    if layouts.any(|layout| positive(&layout["distkv"]["missing"])) {
+        return Err("watch events are missing".into());
+    }
+    if ["before", "during"].into_iter().any(|phase| positive(&results["expiry"][phase]["failed"])) {
+        return Err("calls failed in the expiry benchmark".into());
+    }
+    Ok(())
+}
+
 /// distkv's figure divided by etcd's, if both were measured.
 fn ratio<T>(totals: &[(System, T)], figure: impl Fn(&T) -> f64) -> Option<f64> {
     let of = |wanted| {
         totals.iter().find(|(system, _)| *system == wanted).map(|(_, total)| figure(total))
     };
     Some(of(System::Distkv)? / of(System::Etcd)?)
-}
-
-/// A quantile in milliseconds.
-fn millis(latencies: &Latencies, quantile: f64) -> f64 {
-    latencies.quantile(quantile).as_secs_f64() * 1000.0
 }

@@ -15,8 +15,8 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use crate::grpc::{Get, GetResponse, Plain, channel};
-use crate::load::Pace;
+use crate::grpc::{Get, GetResponse, GrpcDriver, channel};
+use crate::load::LoadMode;
 use crate::plan::Plan;
 use crate::workload::VALUE_BYTES;
 
@@ -31,8 +31,8 @@ pub fn rate(plan: &Plan, runtime: &Runtime) -> f64 {
         address
     });
     runtime.block_on(async {
-        let plain = Plain(addresses.iter().map(|address| channel(address)).collect());
-        super::measure(&plain, "gets", Pace::InFlight(256), plan).await
+        let driver = GrpcDriver(addresses.iter().map(|address| channel(address)).collect());
+        super::measure(&driver, "gets", LoadMode::InFlight(256), plan).await
     })
 }
 

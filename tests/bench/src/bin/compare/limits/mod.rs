@@ -1,4 +1,4 @@
-//! What this machine can do with only the transport, the syncs or the storage engine of a workload.
+//! Upper bounds for this machine: the throughput of the transport, the syncs or the storage engine alone.
 
 mod constant;
 mod replication;
@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::load::{Driver, Pace};
+use crate::load::{Driver, LoadMode};
 use crate::plan::Plan;
 use crate::workload::Workload;
 
@@ -39,9 +39,9 @@ pub fn run(limits: &[Limit], rounds: usize, plan: &Plan, runtime: &Runtime) -> V
     results.collect()
 }
 
-async fn measure(driver: &impl Driver, workload: &str, pace: Pace, plan: &Plan) -> f64 {
+async fn measure(driver: &impl Driver, workload: &str, mode: LoadMode, plan: &Plan) -> f64 {
     let workload = Workload::named(workload);
-    let seen = plan.load(workload, pace).run(driver, &plan.data(workload), &[]).await;
-    assert_eq!(seen.reason, None, "a call failed");
-    seen.rate()
+    let stats = plan.load(workload, mode).run(driver, &plan.data(workload), &[]).await;
+    assert_eq!(stats.reason, None, "a call failed");
+    stats.rate()
 }

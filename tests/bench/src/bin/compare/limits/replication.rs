@@ -1,4 +1,4 @@
-//! The messages and syncs of a put: a node syncs it and has the next node do the same. Nothing goes to the third.
+//! Models a put's messages and syncs: a node syncs it and replicates it to one follower, which also syncs it.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::system_seam;
+use cluster::system_env;
 use kvcore::api::{Limits, NodeId};
 use kvcore::rpc::message::{Append, Appended, LogEntry, reply, request};
 use kvcore::rpc::{Answer, Caller, Handler, Identity, Peer, Pool};
@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::load::{Driver, Pace};
+use crate::load::{Driver, LoadMode};
 use crate::operation::Operation;
 use crate::plan::Plan;
 
@@ -34,11 +34,11 @@ pub fn rate(plan: &Plan, runtime: &Runtime) -> f64 {
         node.follower.get_or_init(|| pool.address_peer(&nodes[(nth + 1) % 3].2));
     }
     let rate = runtime.block_on(async {
-        let pool = |_| Pool::new(Identity::default(), None, &Limits::default(), system_seam());
+        let pool = |_| Pool::new(Identity::default(), None, &Limits::default(), system_env());
         let pools = Vec::from_iter((0..CLIENTS).map(pool));
         let peers = |pool: &Pool| nodes.each_ref().map(|(.., address)| pool.address_peer(address));
         let clients = Clients(pools.iter().map(peers).collect());
-        let rate = super::measure(&clients, "puts", Pace::Clients(CLIENTS), plan).await;
+        let rate = super::measure(&clients, "puts", LoadMode::Clients(CLIENTS), plan).await;
         futures::future::join_all(pools.iter().map(Pool::close)).await;
         rate
     });
@@ -58,7 +58,7 @@ async fn start(id: NodeId) -> (Arc<Node>, Pool, String) {
     let address = listener.local_addr().unwrap().to_string();
     let identity =
         Identity { node: Some(id), cluster: Some(ClusterId(1)), address: address.clone() };
-    let pool = Pool::new(identity, Some(node.clone()), &Limits::default(), system_seam());
+    let pool = Pool::new(identity, Some(node.clone()), &Limits::default(), system_env());
     pool.serve(listener, None).unwrap();
     (node, pool, address)
 }

@@ -70,12 +70,12 @@ fn rate(plan: &Plan, threads: usize, step: impl Fn(usize, &Data, &mut SmallRng) 
         let data = Data::new(plan.keys, VALUE_BYTES);
         let mut random = SmallRng::seed_from_u64(rand::random());
         let [_, rate] = [plan.warm_up, plan.seconds].map(|seconds| {
-            let (begun, mut done) = (Instant::now(), 0);
-            while begun.elapsed().as_secs_f64() < seconds {
+            let (started, mut done) = (Instant::now(), 0);
+            while started.elapsed().as_secs_f64() < seconds {
                 step(nth, &data, &mut random);
                 done += BATCH;
             }
-            done as f64 / begun.elapsed().as_secs_f64()
+            done as f64 / started.elapsed().as_secs_f64()
         });
         rate
     };

@@ -322,7 +322,7 @@ public class Client internal constructor(
      * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
      * the new value. An absent key counts as 0.
      *
-     * The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+     * The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
      * set only if the key has no expiry yet, so later increments do not extend it.
      *
      * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows;
@@ -486,8 +486,8 @@ public class Client internal constructor(
 
     /**
      * Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
-     * either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
-     * when it is done.
+     * either, so the call can be repeated after a timeout. The window starts when the job is added, and continues
+     * after it is done.
      *
      * [DistkvException.InvalidArgument] for a key that is empty or above 1,024 bytes; otherwise it fails as
      * `enqueue()` does.

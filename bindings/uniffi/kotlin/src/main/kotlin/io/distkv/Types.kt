@@ -22,21 +22,20 @@ public typealias Permission = io.distkv.ffi.Permission
  * - `cluster: String`: The cluster's id.
  * - `address: String`: The node's advertised address.
  * - `version: String`: The library's version.
- * - `epoch: Long`: The epoch of the placement the node knows.
+ * - `epoch: Long`: The placement epoch on this node.
  * - `partitions: Long`: Partitions of the cluster. Splits add to them.
  * - `replicationFactor: Long`: Replicas of each partition, given enough nodes.
  * - `replicas: Long`: Replicas this node holds.
  * - `leaders: Long`: Replicas on this node that lead their partition.
  * - `leaderless: Long`: Partitions for which this node reaches no leader with a quorum.
- * - `lagging: Long`: Replicas of this node that it has not received yet, that do not run, or that have not
- * applied all that is committed.
+ * - `lagging: Long`: Replicas of this node that are missing, stopped or behind the commit index.
  * - `moves: Long`: Replica moves in progress in the cluster.
  * - `underReplicated: Long`: Partitions with fewer replicas than the cluster could give them.
  * - `durable: Boolean`: Whether data is on disk.
  * - `damaged: Long`: Corrupt replicas on this node. They stay stopped until they are replaced.
  * - `full: Boolean`: Whether the node's disk is full. If so, it rejects writes and transfers leadership.
  * - `leaving: Boolean`: Whether the node is leaving the cluster.
- * - `metadataLeader: String?`: The node that leads the metadata group, as far as this one knows.
+ * - `metadataLeader: String?`: The last known leader of the metadata group.
  * - `snapshotBytesReceived: Long`: Snapshot bytes received since the node started.
  * - `joint: Long`: Partitions led by this node that are in joint consensus, which needs quorums of both the old
  * and the new voters.
@@ -47,7 +46,7 @@ public typealias Permission = io.distkv.ffi.Permission
 public typealias Status = io.distkv.ffi.Status
 
 /**
- * One member of the cluster, as the answering node sees it.
+ * One member of the cluster, as the responding node sees it.
  *
  * - `id: String`: The member's id.
  * - `address: String`: Its advertised address.
@@ -100,7 +99,7 @@ public typealias Move = io.distkv.ffi.Move
  * - `epoch: Long`: The epoch of the placement.
  * - `partitions: Long`: Partitions of the cluster.
  * - `replicationFactor: Long`: Replicas of each partition, given enough nodes.
- * - `nodes: List<NodeLoad>`: The members, by their ids.
+ * - `nodes: List<NodeLoad>`: The members, ordered by id.
  * - `moves: List<Move>`: The moves in progress, ordered by partition.
  * - `tuning: Tuning`: The rebalancing settings.
  */
@@ -120,7 +119,7 @@ public typealias PlannedMove = io.distkv.ffi.PlannedMove
 /**
  * A node's replica count before and after a plan.
  *
- * - `id: String`: The node, `new-1` for the first newcomer.
+ * - `id: String`: The node, `new-1` for the first hypothetical node.
  * - `now: Long`: Current replicas, counting moves in progress as complete.
  * - `then: Long`: Replicas after the plan.
  */
@@ -153,24 +152,25 @@ public typealias Scaling = io.distkv.ffi.Scaling
  * One partition and its load.
  *
  * - `partition: Long`: Its number.
- * - `root: Long`: The root partition that it is, or is a part of.
+ * - `root: Long`: Its root partition, which may be itself.
  * - `share: Double`: Its fraction of the token space.
  * - `leader: String?`: Its leader; `null` if none has answered, and then its load is unknown.
  * - `nodes: List<String>`: The nodes with a replica.
  * - `bytes: Long`: Approximate stored bytes of one replica, without recent writes.
  * - `requestsPerSecond: Long`: Operations per second at its leader, over about the last six seconds.
- * - `hot: Boolean`: Whether it gets at least 200 operations per second, and more than twice its share of all.
+ * - `hot: Boolean`: Whether it gets at least 200 operations per second, and more than twice its share of the
+ * total.
  */
 public typealias PartitionStatus = io.distkv.ffi.PartitionStatus
 
 /**
- * A split that is in progress or waits.
+ * A running or pending split.
  *
  * - `partition: Long`: The partition.
- * - `into: List<Long>`: The two that replace it.
- * - `stage: String`: `waiting`, `copying`, or `finishing` once those two serve.
- * - `waitingFor: String?`: Why it has not begun; `null` if it has, or is about to. After a cancellation that
- * takes 30 s.
+ * - `into: List<Long>`: Its two children.
+ * - `stage: String`: `waiting`, `copying`, or `finishing` once the children serve requests.
+ * - `waitingFor: String?`: Why it has not started; `null` if it has, or is about to. A cancelled split restarts
+ * after 30 s.
  * - `bytes: Long`: Approximate stored bytes of the partition.
  * - `copied: Long`: Uncompressed bytes that its leader has copied.
  */
@@ -182,7 +182,7 @@ public typealias SplitStatus = io.distkv.ffi.SplitStatus
  * - `roots: Long`: The number of partitions that the cluster was created with.
  * - `settings: Scaling`: The settings.
  * - `partitions: List<PartitionStatus>`: The partitions, in token order.
- * - `splits: List<SplitStatus>`: The splits in progress, and then those that wait.
+ * - `splits: List<SplitStatus>`: The splits in progress, followed by the pending ones.
  */
 public typealias ScalingStatus = io.distkv.ffi.ScalingStatus
 
@@ -190,7 +190,7 @@ public typealias ScalingStatus = io.distkv.ffi.ScalingStatus
  * A planned split.
  *
  * - `partition: Long`: The partition.
- * - `into: List<Long>`: The two that replace it.
+ * - `into: List<Long>`: Its two children.
  * - `reason: String`: `requested`, `size`, or `nodes` for the number of nodes.
  * - `bytes: Long`: Approximate bytes that each of its nodes copies.
  */
@@ -208,7 +208,7 @@ public typealias ScalingPlan = io.distkv.ffi.ScalingPlan
  * A permission on a key prefix.
  *
  * - `prefix: ByteArray`: The prefix; empty for all keys.
- * - `permission: Permission`: What is allowed.
+ * - `permission: Permission`: The allowed operations.
  */
 public typealias Grant = io.distkv.ffi.Grant
 
@@ -216,7 +216,7 @@ public typealias Grant = io.distkv.ffi.Grant
  * One role.
  *
  * - `name: String`: Its name.
- * - `grants: List<Grant>`: What it allows.
+ * - `grants: List<Grant>`: Its grants.
  */
 public typealias RoleInfo = io.distkv.ffi.RoleInfo
 
@@ -240,8 +240,9 @@ public typealias AccessList = io.distkv.ffi.AccessList
 /**
  * The result of a health check.
  *
- * - `problems: List<String>`: What is wrong, one sentence each. Empty if the cluster is healthy.
- * - `warnings: List<String>`: What needs attention but does not make the cluster unhealthy, each with its remedy.
+ * - `problems: List<String>`: One sentence per problem. Empty if the cluster is healthy.
+ * - `warnings: List<String>`: Conditions that need attention but do not make the cluster unhealthy, each with its
+ * remedy.
  * - `clockSkewMs: Long?`: The largest difference between the wall clocks of two reachable members; `null` from an
  * older node.
  * - `backupAgeMs: Long?`: The age of the last complete backup; `null` if none is recorded, which needs feature
@@ -261,7 +262,7 @@ public typealias MemberLevel = io.distkv.ffi.MemberLevel
 /**
  * The feature level of a cluster, and the levels that its members support.
  *
- * - `level: Long`: The level in force.
+ * - `level: Long`: The active level.
  * - `members: List<MemberLevel>`: Every member, without dead ones that hold no replica.
  */
 public typealias UpgradeStatus = io.distkv.ffi.UpgradeStatus
@@ -319,7 +320,8 @@ public typealias QueueInfo = io.distkv.ffi.QueueInfo
  * - `attempts: Long`: How many times it was claimed.
  * - `error: String`: The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was
  * reported, as when its consumer crashed.
- * - `diedAtMs: Long`: When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
+ * - `diedAtMs: Long`: When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record
+ * that.
  */
 public typealias DeadJob = io.distkv.ffi.DeadJob
 // END GENERATED

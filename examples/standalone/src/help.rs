@@ -1,0 +1,79 @@
+//! Groups the commands in the top-level help by task.
+//!
+//! clap has only one heading for all subcommands, so the list is rendered into the help template. The commands stay
+//! visible to the generators of completions, man pages and `docs/cli.md`.
+
+use clap::Command;
+
+/// Each heading and its commands, in display order.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Getting started", &["serve", "put", "get", "delete", "scan", "status"]),
+    ("Keys", &["watch", "ttl", "increment", "commit", "count", "delete-prefix"]),
+    (
+        "Locks, leases and queues",
+        &["lock", "locks", "break-lock", "leases", "revoke-leases", "queue"],
+    ),
+    ("Import and export", &["load", "dump"]),
+    ("Monitoring", &["health", "members", "ring", "partitions", "du", "top", "clients"]),
+    ("Backup and recovery", &["backup", "restore", "verify", "inspect", "salvage"]),
+    ("Node maintenance", &["ok-to-stop", "leave", "remove", "upgrade", "compact"]),
+    (
+        "Data placement",
+        &["plan", "tune", "pause", "resume", "split", "transfer", "colocate", "colocations"],
+    ),
+    ("Access control", &["certs", "user", "role", "token", "quota", "disconnect"]),
+    ("Help and shell setup", &["completion", "man", "help"]),
+];
+
+/// Replaces the flat list of commands in the help of `program`.
+pub fn group_commands(program: Command) -> Command {
+    // Building adds clap's `help` command. A copy without the arguments is cheap to build on every run.
+    let mut outline =
+        Command::new("distkv").subcommands(program.get_subcommands().map(|command| {
+            let about = command.get_about().cloned().unwrap_or_default();
+            Command::new(command.get_name().to_owned()).about(about)
+        }));
+    outline.build();
+    let width =
+        outline.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+
+    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        template += &format!("\n{header}{heading}:{header:#}\n");
+        // Some commands exist only with the `rocksdb` feature.
+        for command in names.iter().filter_map(|name| outline.find_subcommand(name)) {
+            let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+        }
+    }
+    template += &format!("\n{header}Options:{header:#}\n{{options}}");
+    program.help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn each_visible_command_is_listed_once_with_its_description() {
+        let mut program = group_commands(crate::CommandLine::command());
+        for help in [program.render_help().to_string(), program.render_long_help().to_string()] {
+            for command in program.get_subcommands() {
+                // `tests/compat/cli_help.py` relies on this layout.
+                let prefix = format!("  {}  ", command.get_name());
+                let listed = help.lines().filter_map(|line| line.strip_prefix(prefix.as_str()));
+                let about = command.get_about().filter(|_| !command.is_hide_set());
+                assert_eq!(
+                    Vec::from_iter(listed.map(str::trim)),
+                    Vec::from_iter(about.map(ToString::to_string)),
+                    "check `{}` in GROUPS",
+                    command.get_name()
+                );
+            }
+            assert!(help.contains("\nOptions:\n  -h, --help"), "{help}");
+        }
+    }
+}

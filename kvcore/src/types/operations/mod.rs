@@ -1,0 +1,17 @@
+//! Reads and writes, as clients submit them and partitions log them.
+//!
+//! - `consistency`: read consistency levels.
+//! - `change`: a single put or delete.
+//! - `transaction`: checks, and the steps of two-phase commit.
+//! - `coordination`: the commands that carry elapsed time.
+//! - `outcome`: the results of commands.
+//! - `command`: all write commands.
+//! - `validation`: checks against the limits.
+
+mod change;
+pub mod command;
+pub mod consistency;
+pub mod coordination;
+mod outcome;
+pub mod transaction;
+mod validation;

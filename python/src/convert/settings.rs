@@ -1,0 +1,142 @@
+//! Converts the keywords of `Node`, `open` and `connect` using the core's table of settings.
+
+use kvcore::api::{NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyString};
+
+use crate::convert::{self, PathArgument, argument};
+use crate::runtime::errors::raise;
+
+/// The `**settings` of a call.
+type Keywords<'a, 'py> = Option<&'a Bound<'py, PyDict>>;
+
+/// Keywords that reject `None`. For all others it selects the default.
+const NOT_OPTIONAL: [&str; 5] = ["listen", "join", "bootstrap", "weight", "start_timeout"];
+
+/// The hint for a `timeout` given to `Node` or `open`.
+const NO_DEFAULT_TIMEOUT: &str = "only connect() sets a default timeout for calls: pass timeout= to each \
+                                  call, or start_timeout= to limit the start of the node";
+
+/// The name and help text of each setting in `scope`.
+pub fn table(scope: SettingScope) -> Vec<(&'static str, String)> {
+    Setting::all(scope)
+        .map(|row| (row.name, format!("{}. Default: {}.", row.help, row.default)))
+        .collect()
+}
+
+/// Builds a node's configuration.
+///
+/// # Errors
+/// `TypeError` for an unknown keyword or a wrong type, `InvalidArgument` for a value out of range.
+pub fn node_config(
+    py: Python<'_>,
+    data_dir: Option<PathArgument>,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<NodeOptions> {
+    let mut settings = parse(py, "Node", SettingScope::Node, keywords)?;
+    raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
+    drained_on_sigterm(py, raise(py, settings.node_config())?)
+}
+
+/// Builds the configuration for `open`, which serves only this OS user unless `listen` is given.
+///
+/// # Errors
+/// As [`node_config`].
+pub fn store_config(
+    py: Python<'_>,
+    path: PathArgument,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<NodeOptions> {
+    let mut settings = parse(py, "open", SettingScope::Node, keywords)?;
+    raise(py, settings.set("data_dir", path.0))?;
+    drained_on_sigterm(py, raise(py, settings.store_config())?)
+}
+
+fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOptions> {
+    if options.ephemeral {
+        crate::runtime::process_exit::enable();
+        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+    }
+    Ok(options)
+}
+
+/// Makes SIGTERM drain the node of a location, if that is ephemeral.
+///
+/// # Errors
+/// Those of the `signal` module.
+pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
+    if location.contains("ephemeral=true") {
+        crate::runtime::process_exit::enable();
+        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+    }
+    Ok(())
+}
+
+/// Builds a client's settings.
+///
+/// # Errors
+/// As [`node_config`].
+pub fn client_settings(
+    py: Python<'_>,
+    timeout: f64,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<Settings> {
+    let mut settings = parse(py, "connect", SettingScope::Client, keywords)?;
+    raise(py, settings.set("timeout", convert::seconds(py, "timeout", timeout)?))?;
+    Ok(settings)
+}
+
+fn parse(
+    py: Python<'_>,
+    function: &str,
+    scope: SettingScope,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<Settings> {
+    // The directory is a parameter of its own.
+    let rows = || Setting::all(scope).filter(|row| row.name != "data_dir");
+    let mut settings = Settings::new(scope);
+    for (name, arg) in keywords.into_iter().flatten() {
+        let name: String = name.extract()?;
+        let Some(setting) = rows().find(|row| row.name == name) else {
+            let known = rows().map(|row| row.name).collect::<Vec<_>>().join(", ");
+            let hint = match name.as_str() {
+                "timeout" => NO_DEFAULT_TIMEOUT.to_owned(),
+                _ => format!("known settings: {known}"),
+            };
+            return Err(PyTypeError::new_err(format!(
+                "{function}() got an unexpected keyword argument '{name}'; {hint}"
+            )));
+        };
+        if arg.is_none() && !NOT_OPTIONAL.contains(&setting.name) {
+            continue;
+        }
+        let value = extract(setting, &arg).map_err(|error| argument::named(py, &name, error))?;
+        raise(py, settings.set(&name, value))?;
+    }
+    Ok(settings)
+}
+
+fn extract(setting: &Setting, arg: &Bound<'_, PyAny>) -> PyResult<SettingValue> {
+    Ok(match setting.value_type() {
+        SettingType::Text => SettingValue::Text(arg.extract()?),
+        SettingType::Path => SettingValue::Path(convert::path(arg)?),
+        SettingType::Bool => SettingValue::Bool(arg.extract()?),
+        SettingType::Integer if setting.accepts_auto() && arg.is_instance_of::<PyString>() => {
+            match arg.extract::<String>()? {
+                text if text == "auto" => text.into(),
+                _ => return Err(PyTypeError::new_err("expected an integer or \"auto\"")),
+            }
+        }
+        SettingType::Integer => arg.extract::<i64>()?.into(),
+        SettingType::Bytes => convert::size(setting.name, arg)?.into(),
+        SettingType::Float => SettingValue::Float(arg.extract()?),
+        SettingType::Seconds => {
+            convert::seconds(arg.py(), setting.name, convert::duration(arg)?)?.into()
+        }
+        SettingType::Addresses if arg.is_instance_of::<PyString>() => {
+            SettingValue::Text(arg.extract()?)
+        }
+        SettingType::Addresses => convert::addresses(arg)?.into(),
+    })
+}

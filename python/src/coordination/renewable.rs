@@ -1,0 +1,62 @@
+//! Code shared by leases, locks and jobs, which are renewed in the background and can be lost.
+
+use std::time::Duration;
+
+use kvcore::api::Op;
+use pyo3::intern;
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+use crate::convert;
+use crate::runtime::errors::guard;
+use crate::runtime::handle::{Handle, Resource, get};
+use crate::runtime::wait::{wait, wait_for};
+
+/// The TTL of a lease or lock if none is given.
+pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+/// How long interpreter shutdown waits to end a lease, lock or claim. After that, its TTL ends it.
+pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+/// The native handle inside a lease, lock or job of `distkv.aio`; any other object unchanged.
+pub fn native_handle<'py>(arg: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    Ok(arg.getattr_opt(intern!(arg.py(), "_native"))?.unwrap_or_else(|| arg.clone()))
+}
+
+/// Waits for at most `timeout` seconds until the resource is lost, and returns whether it is.
+pub fn wait_lost<R: Resource>(
+    py: Python<'_>,
+    handle: &Handle<R>,
+    timeout: Option<f64>,
+    is_lost: fn(&R) -> bool,
+    lost: fn(&R) -> Op<()>,
+) -> PyResult<bool> {
+    guard(py, || {
+        let timeout = convert::options(py, timeout)?.timeout;
+        let resource = get(py, handle)?;
+        Ok(is_lost(&resource) || wait_for(py, timeout, move || lost(&resource))?.is_some())
+    })
+}
+
+/// Ends a lease or lock at the end of its `with` block.
+///
+/// It does nothing in a forked child, where the parent is the owner, or after the client was closed. A failure never
+/// replaces the block's own exception, because the TTL ends the lease or lock anyway.
+///
+/// # Errors
+/// Those of `end`; `KeyboardInterrupt`.
+pub fn exit<R: Resource, T: Send + 'static>(
+    handle: &Handle<R>,
+    exception: &Bound<'_, PyTuple>,
+    end: fn(&R) -> Op<T>,
+) -> PyResult<()> {
+    let py = exception.py();
+    let Ok(resource) = handle.get() else { return Ok(()) };
+    let Err(error) = wait(py, move || end(&resource)) else { return Ok(()) };
+    let errors = py.import("distkv._errors")?;
+    let ignored = match exception.iter().any(|item| !item.is_none()) {
+        true => errors.getattr("Error")?,
+        false => errors.getattr("ClosedError")?,
+    };
+    if error.is_instance(py, &ignored) { Ok(()) } else { Err(error) }
+}

@@ -1,0 +1,265 @@
+//! `distkv.Scan`: the keys of a range, page by page.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvcore::api::{self, Error, Kind, Op, Pair, Result, ScanOptions};
+use parking_lot::Mutex;
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyList, PyType};
+
+use crate::client::Client;
+use crate::convert::{self, argument};
+use crate::runtime::errors::{exception, guard, raise};
+use crate::runtime::gevent::Hub;
+use crate::runtime::handle::{Handle, Resource, ensure_open, get};
+use crate::runtime::wait::wait_resumable;
+
+/// How often a greenlet checks for the page that another greenlet waits for.
+const PAGE_POLL: Duration = Duration::from_millis(1);
+
+impl Resource for api::Scan {
+    const NAME: &'static str = "scan";
+    const LOGS: bool = false;
+
+    fn close(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// The fetch state of the next page.
+enum PageState {
+    NotRequested,
+    /// Requested by a call that was interrupted. Kept so that the page is not lost.
+    InFlight(Op<Vec<Pair>>),
+    /// A thread is waiting for the page.
+    Awaited,
+    Exhausted,
+}
+
+/// An ordered scan of a key range, with or without values; `Client.scan` returns it.
+///
+/// It is an iterator that reads on demand, and can be closed early or used in a `with` block. After an error or
+/// Ctrl-C, iteration can resume at the same position. Only one thread may use it at a time.
+///
+///     >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace"})
+///     >>> with db.scan(prefix="user/") as users:
+///     ...     next(users)
+///     (b'user/1', b'Ada')
+///
+/// Each page of a partition comes from one point-in-time view; different pages and partitions use different
+/// views. A value above 1 MiB, or above 128 KiB with 64 partitions, is fetched individually when the scan
+/// reaches it, and may be newer. A key that exists throughout the scan is returned exactly once, despite
+/// concurrent writes.
+#[pyclass(frozen, module = "distkv", weakref)]
+pub struct Scan {
+    /// Keeps the client open.
+    client: Client,
+    handle: Arc<Handle<api::Scan>>,
+    keys_only: bool,
+    // As for a handle: these are locked only with the GIL held, and never across anything that blocks.
+    buffered: Mutex<VecDeque<Pair>>,
+    page: Mutex<PageState>,
+}
+
+impl Scan {
+    fn new(client: Client, scan: api::Scan, keys_only: bool) -> Scan {
+        Scan {
+            client,
+            handle: Handle::new(scan),
+            keys_only,
+            buffered: Mutex::default(),
+            page: Mutex::new(PageState::NotRequested),
+        }
+    }
+
+    /// The next pair; None at the end.
+    fn next(&self, py: Python<'_>) -> PyResult<Option<Pair>> {
+        loop {
+            raise(py, self.client.check())?;
+            raise(py, self.handle.check())?;
+            let pair = self.buffered.lock().pop_front();
+            if pair.is_some() {
+                return Ok(pair);
+            }
+            // The greenlets of one thread may share a scan.
+            let awaited = matches!(*self.page.lock(), PageState::Awaited);
+            if awaited && let Some(hub) = Hub::current(py)? {
+                hub.sleep(PAGE_POLL)?;
+            } else {
+                break;
+            }
+        }
+        self.fetch(py)?;
+        Ok(self.buffered.lock().pop_front())
+    }
+
+    /// Waits for the next page, if there is one.
+    fn fetch(&self, py: Python<'_>) -> PyResult<()> {
+        let before = std::mem::replace(&mut *self.page.lock(), PageState::Awaited);
+        let op = match before {
+            PageState::NotRequested => match get(py, &self.handle) {
+                Ok(scan) => py.detach(move || scan.next()),
+                Err(closed) => {
+                    *self.page.lock() = PageState::NotRequested;
+                    return Err(closed);
+                }
+            },
+            PageState::InFlight(op) => op,
+            PageState::Exhausted => {
+                *self.page.lock() = PageState::Exhausted;
+                return Ok(());
+            }
+            PageState::Awaited => {
+                let busy = "another thread is reading this scan; use one thread at a time";
+                return Err(exception(py, &Error::new(Kind::InvalidArgument, busy)));
+            }
+        };
+        let (page, result) = match wait_resumable(py, &op) {
+            Err(interrupt) => (PageState::InFlight(op), Err(interrupt)),
+            Ok(Err(error)) => (PageState::NotRequested, Err(exception(py, &error))),
+            Ok(Ok(pairs)) if pairs.is_empty() => (PageState::Exhausted, Ok(())),
+            Ok(Ok(pairs)) => {
+                self.buffered.lock().extend(pairs);
+                (PageState::NotRequested, Ok(()))
+            }
+        };
+        *self.page.lock() = page;
+        result
+    }
+}
+
+#[pymethods]
+impl Scan {
+    fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        guard(py, || {
+            let Some(pair) = self.next(py)? else { return Ok(None) };
+            pair_to_py(py, &pair, self.keys_only).map(Some)
+        })
+    }
+
+    /// A future of the next page, a list that is empty at the end; for `distkv.aio`.
+    fn _page<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            raise(py, self.client.check())?;
+            let scan = get(py, &self.handle)?;
+            if self.client.is_blocking() {
+                return Err(exception(py, &Error::internal("a blocking scan cannot be awaited")));
+            }
+            let keys_only = self.keys_only;
+            self.client.run(
+                py,
+                move || scan.next(),
+                move |py, pairs| {
+                    let pairs = pairs.iter().map(|pair| pair_to_py(py, pair, keys_only));
+                    Ok(PyList::new(py, pairs.collect::<PyResult<Vec<_>>>()?)?.into_any().unbind())
+                },
+            )
+        })
+    }
+
+    /// Ends the scan and discards prefetched data; further iteration raises ClosedError. Closing twice is not
+    /// an error.
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        guard(py, || {
+            self.handle.close(py)?;
+            let page = std::mem::replace(&mut *self.page.lock(), PageState::Exhausted);
+            let buffered = std::mem::take(&mut *self.buffered.lock());
+            drop((page, buffered));
+            Ok(())
+        })
+    }
+
+    fn __enter__(slf: Py<Self>, py: Python<'_>) -> PyResult<Py<Self>> {
+        guard(py, || ensure_open(py, &slf.get().handle).map(|()| slf))
+    }
+
+    #[pyo3(signature = (*_exception))]
+    fn __exit__(&self, py: Python<'_>, _exception: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.close(py)
+    }
+
+    /// For annotations: `Scan[bytes]` gives keys, `Scan[tuple[bytes, bytes]]` keys and values.
+    #[classmethod]
+    #[pyo3(signature = (item, /))]
+    fn __class_getitem__<'py>(
+        cls: &Bound<'py, PyType>,
+        item: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        cls.py().import("types")?.getattr("GenericAlias")?.call1((cls, item))
+    }
+
+    fn __repr__(&self) -> &'static str {
+        if self.handle.is_open() { "<distkv.Scan>" } else { "<distkv.Scan closed>" }
+    }
+}
+
+fn pair_to_py<'py>(py: Python<'py>, pair: &Pair, keys_only: bool) -> PyResult<Bound<'py, PyAny>> {
+    let key = PyBytes::new(py, &pair.key);
+    if keys_only {
+        return Ok(key.into_any());
+    }
+    Ok((key, PyBytes::new(py, &pair.value)).into_pyobject(py)?.into_any())
+}
+
+#[pymethods]
+impl Client {
+    /// Returns an iterator of `(key, value)`, in byte order, over the keys with `prefix` from `start` (inclusive) to
+    /// `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
+    /// concurrent writes.
+    ///
+    /// reverse: scan in descending key order.
+    /// limit: the maximum number of keys. None: all.
+    /// keys_only: yield only keys; values are not transferred.
+    /// consistency, prefer: as for `get`, for each page.
+    /// timeout: seconds that each page may take.
+    ///
+    ///     >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace"})
+    ///     >>> for key, value in db.scan(prefix="user/"):
+    ///     ...     print(key, value)
+    ///     b'user/1' b'Ada'
+    ///     b'user/2' b'Grace'
+    ///     >>> next(db.scan(prefix="user/", reverse=True, limit=1, keys_only=True), None)
+    ///     b'user/2'
+    #[pyo3(signature = (
+        *, prefix=None, start=None, end=None, reverse=false, limit=None, keys_only=false,
+        consistency="linearizable", prefer="leader", timeout=None
+    ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
+    pub fn scan(
+        &self,
+        py: Python<'_>,
+        prefix: Option<&Bound<'_, PyAny>>,
+        start: Option<&Bound<'_, PyAny>>,
+        end: Option<&Bound<'_, PyAny>>,
+        #[pyo3(from_py_with = argument::reverse)] reverse: bool,
+        #[pyo3(from_py_with = argument::limit)] limit: Option<i64>,
+        #[pyo3(from_py_with = argument::keys_only)] keys_only: bool,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Scan> {
+        guard(py, || {
+            let read_options = convert::read_options(py, timeout, consistency, prefer)?;
+            let options = ScanOptions {
+                prefix: convert::optional_bytes("prefix", prefix)?,
+                start: convert::optional_bytes("start", start)?,
+                end: convert::optional_bytes("end", end)?,
+                reverse,
+                keys_only,
+                limit: limit.map(|limit| convert::number(py, "limit", limit)).transpose()?,
+                timeout: read_options.timeout,
+                consistency: read_options.consistency,
+                prefer: read_options.prefer,
+            };
+            let connection = self.connection(py)?;
+            let scan = py.detach(move || connection.client().scan(options));
+            Ok(Scan::new(self.share(), raise(py, scan)?, keys_only))
+        })
+    }
+}
