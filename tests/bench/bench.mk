@@ -1,0 +1,146 @@
+# Benchmarks, included by the top Makefile. They report a missed target, and fail only on a wrong result or a regression.
+
+BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet --locked -p bench --bin
+
+# Data directories are under dist/, because /tmp may be a tmpfs, where fsync does nothing.
+ON_DISK := mkdir -p dist/data dist/bench; export TMPDIR="$$PWD/dist/data";
+COMPARE = $(ON_DISK) $(BENCH) compare --
+
+# Only the command line overrides this, not the environment.
+NAME := etcd
+BENCHMARKS := $(shell sed -n 's/^bench-\([a-z-]*\):.*/\1/p' tests/bench/bench.mk)
+bench: ## run a benchmark: NAME=list lists them
+	$(if $(filter $(NAME),$(BENCHMARKS)),,$(error there is no benchmark `$(NAME)`; see `make bench NAME=list`))
+	@$(MAKE) --no-print-directory bench-$(NAME)
+
+bench-list:
+	@awk -F ':.* ### ' '/^bench-[a-z-]+:.* ### / { printf "  %-14s %s\n", substr($$1, 7), $$2 }' tests/bench/bench.mk
+
+STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2 --runs 3
+STEP_table := --table --seconds 2 --warm-up 0.5 --runs 3
+STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-up 0.5 --from-rate 2000
+STEP_failover := --kills 10
+STEP_growth := --growth --growth-sizes 4 --seconds 2
+bench-etcd: STEPS ?= headline table curves failover growth
+bench-etcd: $(BINARY) .venv/.plots ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH) and write docs/benchmarks.md (32 minutes); STEPS=name repeats one step
+	@$(foreach step,$(STEPS),$(COMPARE) --publish $(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
+	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
+
+bench-quick: $(BINARY) ### a short comparison that publishes nothing (3 minutes); the last line has the main ratios
+	@$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256
+
+bench-auto: $(BINARY) ### compare `--partitions auto`, the default and etcd (ETCD_BIN or PATH), and check that auto splits (20 minutes)
+	$(COMPARE) --systems distkv,etcd,auto --loads puts,gets,scans,commits --in-flight 1,256 --clients 64 \
+		--seconds 2 --warm-up 0.5 --runs 3 --json dist/bench/auto.json
+	$(BENCH) saturation
+	$(BENCH) scale-out -- --auto --nodes 12
+
+.venv/.plots: tests/bench/requirements.txt .venv/.tools
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	@touch $@
+
+measure: bench-targets
+bench-targets: $(BINARY) ### check the performance targets: WAL, resource usage, catch-up, rebalancing, failover, scans, overload, idle CPU, startup (30 minutes)
+	$(BENCH) log
+	$(BENCH) overwrites
+	$(BENCH) catch-up
+	$(BENCH) elastic
+	$(BENCH) failover
+	$(BENCH) deletions
+	$(BENCH) scan
+	$(BENCH) pressure
+	$(BENCH) idle
+	$(BENCH) opening
+	$(BENCH) security
+
+measure-quick: bench-targets-quick
+bench-targets-quick: $(BINARY) ### `targets` with less data (8 minutes)
+	$(BENCH) log -- --seconds 1
+	$(BENCH) overwrites -- --written 1024 --held 256
+	$(BENCH) catch-up -- --held 128 --usual 5
+	$(BENCH) elastic -- --held 80 --usual 5
+	$(BENCH) failover -- --kills 6 --freezes 3 --stops 3
+	$(BENCH) deletions -- --keys 200000 --seconds 5
+	$(BENCH) scan -- --keys 200000
+	$(BENCH) pressure -- --seconds 3
+	$(BENCH) idle -- --partitions 64 --seconds 10
+	$(BENCH) opening -- --held 128
+
+profile: bench-profile
+bench-profile: $(BINARY) ### profile put and get: latency per stage, and flame graphs in dist/profile; needs Linux perf
+	export DISTKV_LOG=off,stages=trace; $(BENCH) profile -- stages
+	$(BENCH) profile -- flames
+
+bench-security: $(BINARY) ### measure the cost of TLS, access control and metrics (5 minutes)
+	$(BENCH) security
+
+bench-isolation: $(BINARY) ### measure a light user beside each kind of misbehaving caller (3 minutes)
+	$(BENCH) isolation
+
+bench-transactions: $(BINARY) ### compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
+
+bench-counter: build ### run transactions on one counter from 64 clients, of which none may fail (15 seconds)
+	$(ON_DISK) .venv/bin/python tests/bench/counter.py
+
+bench-groups: $(BINARY) ### compare transactions and scans within a key group with etcd's (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --loads group-commits,group-transfers --in-flight 1,256 --seconds 3 --warm-up 0.5 --rounds 2
+	$(COMPARE) --loads group-scans --in-flight 1 --clients 64 --seconds 3 --warm-up 0.5 --rounds 2
+
+NETWORK := --loads puts,gets --in-flight 32 --runs 3 --keys 10000 --seconds 2 --warm-up 0.5
+bench-network: $(BINARY) ### compare with etcd at round-trip times of 1 and 20 ms, and with one distant node (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) $(NETWORK) --rtt-ms 1
+	$(COMPARE) $(NETWORK) --rtt-ms 20
+	$(COMPARE) $(NETWORK) --rtt-ms 1 --distant-rtt-ms 20 --systems distkv,etcd,auto
+
+bench-limits: $(BINARY) ### measure gRPC, replication and RocksDB alone, as limits for `make bench` (7 minutes, 4 GiB of disk)
+	$(COMPARE) --rounds 3 --limits grpc,replication
+	$(COMPARE) --rounds 3 --limits rocks-puts --keys 1000000 --seconds 45
+	$(COMPARE) --rounds 3 --limits rocks-gets --keys 10000000 --warm-up 35
+
+bench-large: SYSTEMS ?= distkv,etcd
+bench-large: $(BINARY) ### compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 20 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
+	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
+
+bench-queues: $(BINARY) ### check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done
+	$(ON_DISK) $(BENCH) queues
+
+bench-coordination: PARTS ?= latency handover fanout idle expiry
+bench-coordination: $(BINARY) ### compare watches and locks with etcd's, and measure idle watches and mass expiry (8 minutes): PARTS="latency handover fanout idle expiry"
+	ulimit -n hard; $(COMPARE) $(addprefix --coordination=,$(PARTS)) --seconds 3 --warm-up 0.5 --rounds 3
+
+bench-backup: SIZES ?= 500MiB 5GiB
+bench-backup: $(BINARY) ### check the targets of backup and restore; needs about 6 times the largest size on disk: SIZES="500MiB 5GiB"
+	$(ON_DISK) $(BENCH) backup -- $(SIZES)
+
+bench-scaling: $(BINARY) ### check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (8 minutes, 12 GiB of disk): RATE=n calls a second during the split
+	$(ON_DISK) $(BENCH) scale-out; $(BENCH) split $(if $(RATE),-- --rate $(RATE))
+
+bench-regression: $(BINARY) .venv/.wheel ### compare the instructions and rates of puts and gets with a release: BASELINE=path/to/distkv (8 minutes)
+	status=0; .venv/bin/python tests/bench/instructions.py $(BASELINE) $(BINARY) || status=$$?; \
+	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build)); exit $$status
+
+bench-sqlite: build ### compare synced puts from one Python thread with SQLite's (30 seconds)
+	$(ON_DISK) .venv/bin/python tests/bench/versus_sqlite.py
+
+bench-local: build ### measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
+	.venv/bin/python tests/bench/local_store.py
+
+bench-local-reads: $(BINARY) ### compare three embedded nodes with and without local_reads, and etcd (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --local-reads --keys 10000 --seconds 2 --warm-up 0.5 --runs 3
+
+bench-django: build ### compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
+	$(ON_DISK) .venv/bin/python tests/bench/django_caches.py
+
+bench-celery: build ### compare Celery on distkv and on Valkey (valkey-server or redis-server on PATH; 5 minutes)
+	$(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py
+
+bench-du: build ### measure the time and accuracy of `distkv du` on 10 million keys (3 minutes, 2 GiB of disk)
+	$(ON_DISK) .venv/bin/python tests/bench/du.py
+
+bench-bindings: build ### measure each binding's call overhead relative to the core: LANGUAGES="C Python"
+	$(BENCH) bindings -- $(LANGUAGES)
+
+placement: bench-placement
+bench-placement: setup ### compute placement and metadata costs for 10 to 1,000 nodes
+	$(BENCH) placement
