@@ -225,7 +225,10 @@ impl WhatIf {
             );
         }
         if !assumed.members.values().any(Member::is_active) {
-            return Err(Error::invalid_argument("the plan removes every node; keep at least one"));
+            // Released programs match "nobody would be left".
+            return Err(Error::invalid_argument(
+                "the plan removes every node, so nobody would be left; keep at least one",
+            ));
         }
         spares::assume_promoted(&mut assumed);
         Ok(WhatIf { state: assumed, names })
