@@ -111,13 +111,17 @@ fn leaving_a_three_node_cluster_needs_the_down_node_removed() {
 
 #[test]
 #[ignore = "long: make test-full"]
-fn leaving_without_a_move_target_needs_the_dead_node_removed() {
+fn a_dead_node_without_replicas_does_not_block_a_leave() {
     let env = TestEnv::new();
     let mut cluster = Cluster::of(&env, 4, &["--partitions=4"]);
+    let plan = Plan { count: Some(100), ..Plan::endless("held") };
+    let preloaded = Load::start(cluster.client(), plan).join();
     cluster.wait_balanced(BALANCE_TIMEOUT);
     cluster.tune(Retune { dead_node_timeout_ms: Some(1000), ..Retune::default() });
     cluster.nodes[3].kill();
     cluster.wait_for_state(3, Some("dead"), TIMEOUT);
     cluster.wait_balanced(BALANCE_TIMEOUT);
-    assert_leave_needs_removal(&mut cluster, 0, 3);
+    cluster.leave(0).unwrap();
+    cluster.nodes[0].wait_exit(TIMEOUT).assert_success();
+    preloaded.check(&cluster.live_client()).unwrap();
 }
