@@ -60,7 +60,7 @@ fn main() -> ExitCode {
         let load = MixedLoad { prefix: nodes.to_string(), value_bytes: 256, rate: args.rate }
             .start(&client);
         sleep(Duration::from_secs(3));
-        drop(load.take_phase());
+        assert_eq!(load.take_phase().failed.len(), 0, "calls failed during the warm-up");
         let seconds = spent(&cluster, Duration::from_secs(args.seconds));
         let phase = load.take_phase();
         assert!(phase.failed.is_empty(), "{:?}", phase.failed);

@@ -56,6 +56,7 @@ fn main() -> ExitCode {
         |prefix: &str| MixedLoad { prefix: prefix.into(), value_bytes: 256, rate: args.rate };
     let warm_up = calls("warm-up").start(&client);
     sleep(Duration::from_secs(2));
+    assert_eq!(warm_up.take_phase().failed.len(), 0, "calls failed during the warm-up");
     drop(warm_up.stop());
     settle(&mut cluster);
     println!("{keys} keys, {} MiB stored", cluster.scaling().partitions[0].bytes >> 20);

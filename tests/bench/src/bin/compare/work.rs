@@ -159,8 +159,8 @@ impl Caller {
     }
 }
 
-fn ensure_found(revision: u64) -> Result<(), String> {
-    if revision == 0 { Err(MISSING_KEY.into()) } else { Ok(()) }
+fn ensure_found(revision: u64) -> Result<u64, String> {
+    if revision == 0 { Err(MISSING_KEY.into()) } else { Ok(revision) }
 }
 
 impl Step {
@@ -172,7 +172,7 @@ impl Step {
     ) -> Result<u64, String> {
         let get = |key| Operation::Get(key, Consistency::Linearizable);
         match self {
-            Step::Read => call(get(data.popular_key(rng))).await,
+            Step::Read => ensure_found(call(get(data.popular_key(rng))).await?),
             Step::ReadRecent => call(get(data.recent_key(rng))).await,
             Step::Update => {
                 let key = data.popular_key(rng);
@@ -182,11 +182,11 @@ impl Step {
             Step::Scan => {
                 let count = rng.random_range(1..=SCAN);
                 let (start, end) = data.popular_range(count, rng);
-                call(Operation::Scan(start, end)).await
+                ensure_found(call(Operation::Scan(start, end)).await?)
             }
             Step::Modify => {
                 let key = data.popular_key(rng);
-                call(get(key.clone())).await?;
+                ensure_found(call(get(key.clone())).await?)?;
                 call(Operation::Put(key, data.value(rng))).await
             }
         }
