@@ -31,7 +31,7 @@ impl AdminAction {
         AdminAction {
             user,
             from,
-            action: without_secrets(&text(request)).chars().take(MAX_CHARS).collect(),
+            action: truncated(without_secrets(&text(request))),
             outcome: "unknown",
         }
     }
@@ -46,6 +46,19 @@ impl Drop for AdminAction {
         let from = self.from.map(tracing::field::display);
         tracing::info!(target: TARGET, user = self.user, from, action = %self.action, outcome = self.outcome, "admin action");
     }
+}
+
+/// Shortens an action, and closes a quoted value that this cuts, so that the fields after it stay outside the quotes.
+fn truncated(action: String) -> String {
+    let (mut quoted, mut escaped) = (false, false);
+    for (count, (at, c)) in action.char_indices().enumerate() {
+        if count >= MAX_CHARS && !escaped {
+            return format!("{}{}...)", &action[..at], if quoted { "\"" } else { "" });
+        }
+        quoted ^= c == '"' && !escaped;
+        escaped = c == '\\' && !escaped;
+    }
+    action
 }
 
 /// Formats an action as `Name (field: value, ...)`. `{:?}` is used only on strings, to quote and escape them.
@@ -209,6 +222,14 @@ mod tests {
             (Disconnect("a".repeat(64) + "\""), r#"Disconnect (client: "(redacted)\"")"#),
         ] {
             assert_eq!(logged(Audit::Operate(&action)), expected);
+        }
+    }
+
+    #[test]
+    fn a_truncated_value_keeps_its_closing_quote() {
+        for name in ["A", "Ab"] {
+            let action = |quotes| format!("{name} (user: {:?}", "\"".repeat(quotes));
+            assert_eq!(truncated(action(999) + ")"), action(251) + "...)");
         }
     }
 
