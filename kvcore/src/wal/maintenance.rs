@@ -58,6 +58,7 @@ pub(super) struct Signals {
 struct Requests {
     collect_garbage: bool,
     preallocate: bool,
+    release_spares: bool,
     stop: bool,
     /// All earlier requests are done.
     #[cfg(test)]
@@ -73,6 +74,11 @@ impl Signals {
     pub fn preallocate(&self) {
         self.requested.lock().preallocate = true;
         self.wake.notify_one();
+    }
+
+    pub fn release_spares(&self) {
+        self.requested.lock().release_spares = true;
+        self.collect_garbage();
     }
 
     pub fn stop(&self) {
@@ -139,6 +145,9 @@ impl Maintenance {
             let requested = self.shared.maintenance.wait(full.then_some(RETRY));
             if requested.stop {
                 return;
+            }
+            while requested.release_spares && self.shared.segments.spares().0 > 1 {
+                self.remove_spare();
             }
             if requested.preallocate || full {
                 // First, since the writer may be waiting for it.

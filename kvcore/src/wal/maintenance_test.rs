@@ -41,6 +41,18 @@ fn purging_frees_segments_and_recycles_some() {
 }
 
 #[test]
+fn releasing_spares_keeps_one() {
+    let (disk, wal, log) = new_log(small());
+    let spares = || disk.files().keys().filter(|path| has_extension(path, "free")).count();
+    purge(&log, position(1, fill(&wal, &log, 12) - 1));
+    wait_until_idle(&disk, &wal);
+    assert!(spares() > 1);
+    wal.release_spares();
+    wait_until_idle(&disk, &wal);
+    assert_eq!(spares(), 1);
+}
+
+#[test]
 fn an_idle_group_pins_nothing() {
     let disk = FakeDisk::default();
     let wal = open_with(&disk, small());

@@ -286,6 +286,11 @@ impl Wal {
         self.owner.shared.maintenance.collect_garbage();
     }
 
+    /// Removes all spare files but one in the background, to free disk space.
+    pub(crate) fn release_spares(&self) {
+        self.owner.shared.maintenance.release_spares();
+    }
+
     /// Ensures that a segment exists, so that an unused log can be distinguished from a lost one. Blocks.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::metadata::State;
 use crate::node::storage::Storage;
 use crate::node::storage::space::{Level, Space};
+use crate::types::{MemoryPermit, Result};
 
 /// The rate limit while ephemeral members are being replaced: in effect none.
 const FULL_SPEED: u64 = 2 << 30;
@@ -19,6 +20,12 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Admits a write that adds at most `bytes` to the state. Keep the permit until the write is applied.
+    pub(crate) fn admit(&self, bytes: usize) -> Result<Option<MemoryPermit>> {
+        let permit = self.storage.admit(bytes)?;
+        self.space.charge(bytes).map(|()| permit)
+    }
+
     /// Whether free space is so low that the node rejects writes.
     pub(crate) fn is_full(&self) -> bool {
         self.space.level() > Level::Plenty

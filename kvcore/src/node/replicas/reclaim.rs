@@ -13,11 +13,11 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(host: &Host, disk: &Disk) {
-    let (mut pause, running) = (FIRST_PAUSE, Arc::new(()));
+    let (mut pause, mut failed, running) = (FIRST_PAUSE, false, Arc::new(()));
     while disk.storage.directory().is_some() {
         host.pause(pause).await;
         if !disk.is_full() {
-            pause = FIRST_PAUSE;
+            (pause, failed) = (FIRST_PAUSE, false);
             continue;
         }
         let (engine, running) = (disk.storage.engine(), Arc::downgrade(&running));
@@ -25,8 +25,13 @@ pub(crate) async fn run(host: &Host, disk: &Disk) {
             Ok((engine.reclaim(&|| running.strong_count() > 0), engine.failure()))
         });
         if let Ok((Err(error), failure)) = attempt.await {
+            failed = true;
             tracing::warn!(%error, "cannot free the space of deleted keys; delete more keys or free disk space");
             pause = if failure.is_some() { LONGEST_PAUSE.min(2 * pause) } else { pause };
+        }
+        // Not before a failure, or new writes would take the space that the engine needs.
+        if failed {
+            disk.storage.release_log_spares();
         }
     }
 }

@@ -275,7 +275,7 @@ async fn write(
         _ => false,
     };
     service.disk.space.admit(removes)?;
-    let admitted = if removes { None } else { service.disk.storage.admit(growth(&execute))? };
+    let admitted = if removes { None } else { service.disk.admit(growth(&execute))? };
     let held = Box::new((permit, admitted));
     let (report_expiry, mut command) = (execute.report_expiry, Command::try_from(execute)?);
     command.mutation = command.mutation.detached();

@@ -93,5 +93,5 @@ pub(super) fn admit_part(disk: &Disk, part: &Part) -> Result<Option<MemoryPermit
         return Ok(None);
     }
     let records = 1 + part.writes.len() + 2 * part.expiries.iter().count();
-    disk.storage.admit(part.weight() + records * RECORD_OVERHEAD)
+    disk.admit(part.weight() + records * RECORD_OVERHEAD)
 }

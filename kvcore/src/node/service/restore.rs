@@ -40,7 +40,7 @@ pub(super) async fn serve(
                 options.limits.check_key(record.key)?;
                 options.limits.check_value(record.value)?;
             }
-            admitted = disk.storage.admit(encoded.len() + records.len() * RECORD_OVERHEAD)?;
+            admitted = disk.admit(encoded.len() + records.len() * RECORD_OVERHEAD)?;
             RestoreStep::Records(encoded)
         }
     };

@@ -289,6 +289,13 @@ impl Storage {
         }
     }
 
+    /// See [`Wal::release_spares`].
+    pub(super) fn release_log_spares(&self) {
+        if let Logs::Disk(wal) = &*self.logs.read() {
+            wal.release_spares();
+        }
+    }
+
     /// Bytes of the log's files, except the segment that is being written.
     pub(super) fn inactive_log_bytes(&self) -> u64 {
         let Logs::Disk(wal) = &*self.logs.read() else { return 0 };

@@ -14,6 +14,8 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use rustix::fs::statvfs;
 use tokio::sync::watch;
@@ -47,6 +49,8 @@ pub(crate) enum Level {
 pub(crate) struct Space {
     level: watch::Receiver<Level>,
     free_bytes: watch::Receiver<Option<u64>>,
+    /// The bytes that may be admitted until the next poll.
+    budget: Arc<AtomicI64>,
 }
 
 impl Space {
@@ -73,6 +77,18 @@ impl Space {
             )),
         }
     }
+
+    /// Counts a write against the last measurement, so that fast writers cannot use up the reserve between two polls.
+    ///
+    /// # Errors
+    /// `Overloaded`.
+    pub(crate) fn charge(&self, bytes: usize) -> Result<()> {
+        if self.budget.fetch_sub(bytes as i64, Ordering::Relaxed) < 0 {
+            let message = "the disk of the partition's leader is nearly full; retry later";
+            return Err(Error::new(Kind::Overloaded, message));
+        }
+        Ok(())
+    }
 }
 
 /// Measures free space and maintains the reserve. Only the disk monitor polls it.
@@ -80,6 +96,7 @@ pub(crate) struct SpaceMonitor {
     reserve: Option<Reserve>,
     level: watch::Sender<Level>,
     free_bytes: watch::Sender<Option<u64>>,
+    budget: Arc<AtomicI64>,
     /// Whether the last poll failed.
     poll_failed: bool,
 }
@@ -120,13 +137,21 @@ impl SpaceMonitor {
     pub(crate) fn new(storage: &Storage) -> Result<(SpaceMonitor, Space)> {
         let reserve =
             storage.directory().map(|dir| Reserve::of(dir, storage.config())).transpose()?;
-        let (sender, level) = watch::channel(Level::Plenty);
-        let (free_sender, free_bytes) = watch::channel(None);
-        let mut monitor =
-            SpaceMonitor { reserve, level: sender, free_bytes: free_sender, poll_failed: false };
+        let (mut monitor, space) = SpaceMonitor::of(reserve);
         monitor.fit(storage);
         monitor.poll(false);
-        Ok((monitor, Space { level, free_bytes }))
+        Ok((monitor, space))
+    }
+
+    fn of(reserve: Option<Reserve>) -> (SpaceMonitor, Space) {
+        let (level, free_bytes) = (watch::Sender::new(Level::Plenty), watch::Sender::new(None));
+        let budget = Arc::new(AtomicI64::new(i64::MAX));
+        let space = Space {
+            level: level.subscribe(),
+            free_bytes: free_bytes.subscribe(),
+            budget: budget.clone(),
+        };
+        (SpaceMonitor { reserve, level, free_bytes, budget, poll_failed: false }, space)
     }
 
     /// Adapts the size of the reserve to the data. The next poll applies it. Blocks.
@@ -141,7 +166,11 @@ impl SpaceMonitor {
     /// Measures and publishes the free space. Blocks while the reserve is allocated.
     pub(crate) fn poll(&mut self, log_is_full: bool) {
         let Some(reserve) = &self.reserve else { return };
-        let level = match reserve.poll() {
+        let polled = reserve.poll();
+        // A write takes space twice, in the log and in the state.
+        let free = reserve.writable().unwrap_or(u64::MAX);
+        self.budget.store((free / 2) as i64, Ordering::Relaxed);
+        let level = match polled {
             Ok(level) if log_is_full => level.max(Level::Out),
             Ok(level) => level,
             Err(error) => {
@@ -193,6 +222,12 @@ impl Reserve {
     /// The bytes available on the reserve's file system.
     fn available(&self) -> Result<u64> {
         Ok(disk_space(self.path.parent().unwrap_or(Path::new(".")))?.0)
+    }
+
+    /// The free bytes that neither the reserve nor the next flush needs.
+    fn writable(&self) -> Result<u64> {
+        let lacking = self.wanted.saturating_sub(allocated_bytes(&self.path)?);
+        Ok(self.available()?.saturating_sub(self.unflushed).saturating_sub(lacking))
     }
 
     fn release_if_full(&self) -> Result<()> {

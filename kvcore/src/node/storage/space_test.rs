@@ -52,16 +52,8 @@ fn space_is_monitored_without_a_reserve() {
 #[test]
 fn a_full_log_rejects_deletes_but_low_space_does_not() {
     let dir = tempfile::tempdir().unwrap();
-    let (sender, level) = watch::channel(Level::Plenty);
-    let (free_sender, free_bytes) = watch::channel(None);
     let reserve_of = |bytes| Some(reserve(dir.path(), bytes));
-    let mut monitor = SpaceMonitor {
-        reserve: reserve_of(MIB),
-        level: sender,
-        free_bytes: free_sender,
-        poll_failed: false,
-    };
-    let space = Space { level, free_bytes };
+    let (mut monitor, space) = SpaceMonitor::of(reserve_of(MIB));
     space.admit(false).unwrap();
     monitor.poll(true);
     assert_eq!(space.level(), Level::Out);
@@ -105,5 +97,18 @@ fn the_reserve_follows_the_data_up_to_its_limit() {
         reserve.fit(needed * MIB);
         assert_eq!(reserve.poll().unwrap(), Level::Plenty);
         assert_eq!(allocated_bytes(&reserve.path).unwrap(), size * MIB, "for {needed} MiB");
+    }
+}
+
+#[test]
+fn writes_between_two_polls_are_limited_by_the_free_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut monitor, space) = SpaceMonitor::of(Some(reserve(dir.path(), MIB)));
+    for _ in 0..2 {
+        monitor.poll(false);
+        space.charge(MIB as usize).unwrap();
+        space.charge(disk_space(dir.path()).unwrap().1 as usize / 2).unwrap();
+        assert_eq!(space.charge(1).unwrap_err().kind(), Kind::Overloaded);
+        space.admit(true).unwrap();
     }
 }

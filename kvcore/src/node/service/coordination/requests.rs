@@ -135,7 +135,7 @@ pub(in crate::node::service) async fn serve(
             let renews = matches!(step, Step::SetTtl(_));
             disk.space.admit(renews)?;
             let growth = weight(&execute) + 4 * RECORD_OVERHEAD;
-            let held = Box::new((permit, if renews { None } else { disk.storage.admit(growth)? }));
+            let held = Box::new((permit, if renews { None } else { disk.admit(growth)? }));
             let outcome =
                 replica.write_or_acquire(Command::try_from(execute)?, held, timeout).await?;
             return convert::executed(outcome, cluster.state().epoch());
