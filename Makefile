@@ -283,8 +283,7 @@ PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
 test-python: build ### the Python tests
 	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
 
-# The part of `compat` that needs no build of a release.
-test-compat: build
+test-compat: build ### the part of `compat` that needs no build of a release
 	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
 
 compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and data of every release against this version
@@ -317,7 +316,7 @@ test-c: build ### the C and C++ tests
 test-sanitizers: build ### the C and C++ tests under valgrind and sanitizers
 	scripts/test-c.sh --full
 
-test-install: build kotlin-if-available $(SWIFT)
+test-install: build kotlin-if-available $(SWIFT) ### build programs against the installed libraries
 	scripts/test-install.sh
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh --install; fi
 	scripts/test-swift.sh --install
@@ -334,7 +333,7 @@ compile-swift-tests: $(SWIFT)
 test-swift: $(BINARY) $(SWIFT) ### the Swift tests
 	scripts/test-swift.sh
 
-test-polyglot: build $(POLYGLOT)
+test-polyglot: build $(POLYGLOT) ### test the demo in four languages
 	$(PYTEST) examples/polyglot
 
 $(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,bindings/rust tests/conformance/src) | setup

@@ -25,8 +25,13 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Help and shell setup", &["completion", "man", "help"]),
 ];
 
-/// Replaces the flat list of commands in the help of `program`.
-pub fn group_commands(program: Command) -> Command {
+/// The width of the terminal. In a pipe it is 0, which turns wrapping off.
+pub fn width() -> usize {
+    rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| size.ws_col.into())
+}
+
+/// Replaces the flat list of commands in the help of `program`, and wraps all help at `width`.
+pub fn group_commands(program: Command, width: usize) -> Command {
     // Building adds clap's `help` command. A copy without the arguments is cheap to build on every run.
     let mut outline =
         Command::new("distkv").subcommands(program.get_subcommands().map(|command| {
@@ -34,21 +39,22 @@ pub fn group_commands(program: Command) -> Command {
             Command::new(command.get_name().to_owned()).about(about)
         }));
     outline.build();
-    let width =
-        outline.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
-    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let header = program.get_styles().get_header();
 
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     for (heading, names) in GROUPS {
-        template += &format!("\n{header}{heading}:{header:#}\n");
         // Some commands exist only with the `rocksdb` feature.
-        for command in names.iter().filter_map(|name| outline.find_subcommand(name)) {
-            let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
-            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
-        }
+        let commands = names.iter().filter_map(|name| outline.find_subcommand(name)).enumerate();
+        let list = Command::new("distkv")
+            .subcommands(commands.map(|(at, command)| command.clone().display_order(at)))
+            .disable_help_subcommand(true)
+            .help_template("{subcommands}")
+            .term_width(width)
+            .render_help();
+        template += &format!("\n{header}{heading}:{header:#}\n{}", list.ansi());
     }
     template += &format!("\n{header}Options:{header:#}\n{{options}}");
-    program.help_template(template)
+    program.help_template(template).term_width(width)
 }
 
 #[cfg(test)]
@@ -58,8 +64,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn help_fits_the_terminal() {
+        for arguments in [&["distkv", "-h"][..], &["distkv", "queue", "run", "--help"]] {
+            let program = group_commands(crate::CommandLine::command(), 80);
+            let help = program.try_get_matches_from(arguments).unwrap_err().to_string();
+            assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
+        }
+    }
+
+    #[test]
     fn each_visible_command_is_listed_once_with_its_description() {
-        let mut program = group_commands(crate::CommandLine::command());
+        let mut program = group_commands(crate::CommandLine::command(), 0);
         for help in [program.render_help().to_string(), program.render_long_help().to_string()] {
             for command in program.get_subcommands() {
                 // `tests/compat/cli_help.py` relies on this layout.

@@ -269,7 +269,7 @@ enum Command {
 ///
 /// Writes to stdout and stderr, and some commands handle signals, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
-    let program = help::group_commands(CommandLine::command());
+    let program = help::group_commands(CommandLine::command(), help::width());
     let arguments = args::leading::move_to_command(&program, arguments);
     let parsed = program.try_get_matches_from(&arguments).and_then(|mut matches| {
         CommandLine::from_arg_matches_mut(&mut matches)

@@ -7,6 +7,7 @@ use clap_complete::aot;
 use kvcore::api::Result;
 
 use crate::CommandLine;
+use crate::args::endpoints::Target;
 use crate::bulk::sink::Sink;
 
 #[derive(Args)]
@@ -36,7 +37,13 @@ impl Completion {
             Shell::Fish => aot::Shell::Fish,
         };
         let mut script = Vec::new();
-        aot::generate(shell, &mut CommandLine::command(), "distkv", &mut script);
+        // The connection flags may also precede the command.
+        aot::generate(
+            shell,
+            &mut Target::augment_args(CommandLine::command()),
+            "distkv",
+            &mut script,
+        );
         script
     }
 }
@@ -44,6 +51,12 @@ impl Completion {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn connection_flags_are_completed_before_the_command() {
+        let script = String::from_utf8(Completion { shell: Shell::Fish }.script()).unwrap();
+        assert!(script.contains("needs_command\" -l endpoints"));
+    }
 
     #[test]
     fn every_shell_gets_every_command() {

@@ -57,9 +57,12 @@ fn write(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut command = command();
     // Propagates full names and global options to the subcommands.
     command.build();
-    let commands: Vec<_> = command.get_subcommands().cloned().collect();
-    let pages = std::iter::once(command).chain(commands);
-    pages.map(|command| Man::new(command).generate_to(dir)).collect()
+    with_descendants(&command).into_iter().map(|it| Man::new(it).generate_to(dir)).collect()
+}
+
+fn with_descendants(command: &clap::Command) -> Vec<clap::Command> {
+    let descendants = command.get_subcommands().flat_map(with_descendants);
+    std::iter::once(command.clone()).chain(descendants).collect()
 }
 
 #[cfg(test)]
@@ -88,8 +91,9 @@ mod tests {
         let pages = write(&dir.path().join("new")).unwrap();
         let names: Vec<_> = pages.iter().map(|page| page.file_name().unwrap()).collect();
         assert_eq!(names[0], "distkv.1");
-        assert_eq!(names.len(), CommandLine::command().get_subcommands().count() + 1);
-        assert!(names.iter().any(|name| *name == "distkv-scan.1"), "{names:?}");
+        let count = |it: &clap::Command| 1 + it.get_subcommands().count();
+        assert_eq!(names.len(), command().get_subcommands().map(count).sum::<usize>() + 1);
+        assert!(names.iter().any(|name| *name == "distkv-queue-work.1"), "{names:?}");
         let scan = pages.iter().find(|page| page.ends_with("distkv-scan.1")).unwrap();
         let scan = fs::read_to_string(scan).unwrap();
         for word in ["keys\\-only", "DISTKV_ENDPOINTS", "backslash"] {
