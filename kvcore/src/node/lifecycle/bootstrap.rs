@@ -106,7 +106,7 @@ impl Joiner<'_> {
             }
             if Instant::now() >= report {
                 report = Instant::now() + LOG_INTERVAL;
-                tracing::info!(reason = %blocker, "waiting for other nodes");
+                tracing::warn!(reason = %blocker, "waiting for other nodes");
             }
             tokio::time::sleep(PAUSE).await;
         }

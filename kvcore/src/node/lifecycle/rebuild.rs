@@ -144,7 +144,7 @@ impl Rebuild {
         pool.close().await;
         joined.map_err(|error| {
             let message = match self.cause {
-                Cause::Removed { .. } => format!("{cause} and cannot join it again; start the other members, or delete the data directory if that cluster is gone"),
+                Cause::Removed { .. } => format!("{cause} and could not rejoin; start the other members and keep them running, or delete the data directory if that cluster is gone"),
                 Cause::Corrupt(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md"),
                 Cause::OldCopy => format!(
                     "the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
