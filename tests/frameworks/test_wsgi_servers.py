@@ -152,17 +152,18 @@ def test_mod_wsgi_refuses_a_second_site_in_one_process(root):
         f"WSGIScriptAlias /second {root}/shop.wsgi application-group=%{{GLOBAL}}",
         f"WSGIScriptAlias / {root}/shop.wsgi application-group=first process-group=%{{GLOBAL}}",
     ]
-    with apache(root, address, ONE_PROCESS + sites) as server, under_load(address) as load:
-        load.await_instances(1)
-        assert get(address, "/second")[0] == 500
+    with apache(root, address, ONE_PROCESS + sites) as server:
+        # This goes first: a thread of mod_wsgi that began in a subinterpreter also runs `%{GLOBAL}` requests there.
+        wait_until(lambda: get(address, "/second")[0] == 500, "the refusal")
         assert "its own WSGIDaemonProcess" in (root / "log").read_text()
-        assert get(address)[0] == 200
-        server.send_signal(signal.SIGUSR1)
-        load.await_instances(2)
-        slow = load.start_slow_request(root)
-        server.send_signal(signal.SIGWINCH)
-        assert slow.result()[0] == 200
-        assert server.wait(50) == 0
+        with under_load(address) as load:
+            load.await_instances(1)
+            server.send_signal(signal.SIGUSR1)
+            load.await_instances(2)
+            slow = load.start_slow_request(root)
+            server.send_signal(signal.SIGWINCH)
+            assert slow.result()[0] == 200
+            assert server.wait(50) == 0
     assert "exit signal" not in (root / "log").read_text()
 
 
