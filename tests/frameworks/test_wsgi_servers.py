@@ -153,9 +153,11 @@ def test_mod_wsgi_refuses_a_second_site_in_one_process(root):
         f"WSGIScriptAlias / {root}/shop.wsgi application-group=first process-group=%{{GLOBAL}}",
     ]
     with apache(root, address, ONE_PROCESS + sites) as server:
+        wait_until((root / "pid").exists, "Apache to listen")
         # This goes first: a thread of mod_wsgi that began in a subinterpreter also runs `%{GLOBAL}` requests there.
-        wait_until(lambda: get(address, "/second")[0] == 500, "the refusal")
+        assert get(address, "/second")[0] == 500
         assert "its own WSGIDaemonProcess" in (root / "log").read_text()
+        assert get(address)[0] == 200
         with under_load(address) as load:
             load.await_instances(1)
             server.send_signal(signal.SIGUSR1)
