@@ -5,7 +5,7 @@ import signal
 
 import distkv
 import pytest
-from processes import run, run_unchecked, wait_until
+from processes import run, wait_until
 
 
 def certs(site, *arguments):
@@ -91,8 +91,7 @@ def test_a_client_leaves_a_revoked_node(site):
     [node] = site.start(1).nodes
     db = site.connect()
     db.put("key", "value")
-    warning = run_unchecked(node.binary, "certs", "revoke", node.tls, "--ca", site.ca).stderr
-    assert "revokes a node certificate" in warning
+    certs(site, "revoke", node.tls, "--ca", site.ca)
     site.replace(site.root / "ca.crl", (site.ca / "ca.crl").read_bytes())
     assert is_revoked(site, site.root)
 
@@ -104,13 +103,6 @@ def test_a_client_leaves_a_revoked_node(site):
         return False
 
     wait_until(is_refused, "the open connection to end")
-
-
-def test_replacing_the_certificate_of_another_name_warns(site):
-    binary = site.start(1).nodes[0].binary
-    issue = ("--ca", site.ca, "--out", site.root, "--force")
-    assert run_unchecked(binary, "certs", "client", "root", *issue).stderr == ""
-    assert "for `root`, with ones for `shop`" in run_unchecked(binary, "certs", "client", "shop", *issue).stderr
 
 
 OPENSSL_CONFIG = """

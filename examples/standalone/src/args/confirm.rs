@@ -1,14 +1,17 @@
 //! The confirmation prompt of destructive commands, and the `--yes` flag that skips it.
 //!
-//! Without a terminal the command proceeds unconfirmed, so that existing scripts keep working.
+//! Only a command that a person typed asks. Scripts written before there were prompts must neither wait on a terminal
+//! nor write to stderr, which cron sends as mail.
 
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::fd::AsFd;
 
 use clap::Args;
 use kvcore::api::{Client, Error, Kind, Result};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
+use rustix::process::{getpid, setpgid};
+use rustix::termios::tcgetpgrp;
 
 use super::environment;
 use crate::terminal;
@@ -22,7 +25,7 @@ const MAX_ADDRESSES: usize = 5;
 
 #[derive(Args)]
 pub struct Confirm {
-    /// Do not ask for confirmation on a terminal, and do not warn without one [env: DISTKV_YES]
+    /// Do not ask for confirmation or warn instead of asking [env: DISTKV_YES]
     #[arg(short, long)]
     yes: bool,
 }
@@ -34,15 +37,10 @@ impl Confirm {
 
     /// Whether a prompt would be shown.
     pub fn will_prompt(&self) -> bool {
-        // A background job, or one under `timeout`, would be stopped by reading its terminal.
-        let in_background = || {
-            rustix::termios::tcgetpgrp(io::stdin())
-                .is_ok_and(|group| group != rustix::process::getpgrp())
-        };
-        !self.is_given() && io::stdin().is_terminal() && *terminal::STDERR && !in_background()
+        !self.is_given() && *terminal::STDERR && is_typed()
     }
 
-    /// Prompts on a terminal, and does nothing elsewhere. For operations that are routine in scripts.
+    /// Prompts if a person typed the command, and otherwise does nothing.
     ///
     /// `effect` completes the sentence "This ...", and is called only if it is shown. `client` is connected to the
     /// cluster that the command uses, if there is one.
@@ -63,7 +61,8 @@ impl Confirm {
         read_answer(io::stdin().lock(), &TIMEOUT)
     }
 
-    /// As [`ask`](Confirm::ask), but without a terminal it writes a warning to stderr.
+    /// As [`ask`](Confirm::ask), but writes a warning to stderr if it does not prompt. Only for a form that names no
+    /// target, which an unset shell variable can produce.
     ///
     /// # Errors
     /// As [`ask`](Confirm::ask).
@@ -85,6 +84,16 @@ impl Confirm {
         ));
         Ok(())
     }
+}
+
+/// Whether this process is the foreground job of an interactive shell on stdin's terminal.
+///
+/// Such a shell gives each command its own process group, whereas the commands of a script stay in the script's.
+/// A session leader has no such shell above it: `ssh -t`, `docker run -t` and CI runners start commands that way.
+fn is_typed() -> bool {
+    // For a group leader, `setpgid` changes nothing and fails only if it also leads the session. `getsid` has no valid
+    // result if the session's leader is outside the PID namespace.
+    tcgetpgrp(io::stdin()) == Ok(getpid()) && setpgid(None, None).is_ok()
 }
 
 /// The id of the cluster and the addresses of its members. A failure to get them does not stop the command.

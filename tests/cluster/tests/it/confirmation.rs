@@ -1,4 +1,4 @@
-//! Destructive commands ask on a terminal, and never ask without one.
+//! Destructive commands ask a person who types them. In a script they warn only if they name no target.
 
 use std::fs;
 use std::io::Write;
@@ -47,6 +47,11 @@ impl Operator {
         }
     }
 
+    /// As `terminal`, but with job control, as at a shell prompt. The `exit` keeps the shell from using `exec`.
+    fn typed(&self, line: &str, answer: &str) -> (Option<i32>, String) {
+        self.terminal(&format!("set -m; {line}; exit $?"), answer)
+    }
+
     /// Runs a line on a pseudo-terminal, and types `answer` at each question. Returns the exit status and all output.
     fn terminal(&self, line: &str, answer: &str) -> (Option<i32>, String) {
         let screen = self.dir.join("screen");
@@ -68,7 +73,7 @@ impl Operator {
     #[track_caller]
     fn declines(&self, line: &str, words: &[&str], state: &str) {
         let before = self.script(state).ok();
-        let (code, shown) = self.terminal(line, "n\n");
+        let (code, shown) = self.typed(line, "n\n");
         let (question, rest) = shown.split_once(QUESTION).unwrap_or_else(|| panic!("{shown}"));
         assert!(code == Some(1) && rest.contains("error: Cancelled: "), "{code:?}: {shown}");
         self.assert_names_cluster(question, words);
@@ -80,14 +85,14 @@ impl Operator {
     fn asks(&self, line: &str, words: &[&str], state: &str) {
         self.declines(line, words, state);
         let before = self.script(state).ok();
-        let (code, shown) = self.terminal(line, "y\n");
+        let (code, shown) = self.typed(line, "y\n");
         assert_eq!(code, Some(0), "{shown}");
         assert_ne!(self.script(state).ok(), before, "{line}");
     }
 
     #[track_caller]
     fn does_not_ask(&self, line: &str, code: i32) {
-        let (ended, shown) = self.terminal(line, "n\n");
+        let (ended, shown) = self.typed(line, "n\n");
         assert!(ended == Some(code) && !shown.contains(QUESTION), "{ended:?}: {shown}");
     }
 
@@ -122,7 +127,7 @@ impl Operator {
 }
 
 #[test]
-fn a_question_needs_a_terminal_and_a_yes() {
+fn a_question_needs_a_typed_command_and_a_yes() {
     let env = TestEnv::new();
     let operator = Operator::new(&env, "node", 1, &[]);
     let fill = || operator.quietly("distkv commit --put a/1 x --put a/2 x --put b x");
@@ -130,7 +135,7 @@ fn a_question_needs_a_terminal_and_a_yes() {
     fill();
     // Enter, Ctrl-D and Ctrl-C.
     for answer in ["\n", "\x04", "\x03"] {
-        let (code, shown) = operator.terminal(delete, answer);
+        let (code, shown) = operator.typed(delete, answer);
         assert!(code != Some(0) && shown.contains(QUESTION), "{shown}");
         assert_eq!(operator.quietly("distkv count"), "3\n");
     }
@@ -148,14 +153,36 @@ fn a_question_needs_a_terminal_and_a_yes() {
         "export DISTKV_YES=true; distkv delete-prefix a/",
         "distkv delete-prefix a/ </dev/null",
         "distkv delete-prefix a/ 2>log",
-        "set -m; distkv delete-prefix a/ & wait $!",
+        "distkv delete-prefix a/ & wait $!",
     ] {
         fill();
         operator.does_not_ask(line, 0);
         assert_eq!(operator.quietly("distkv count"), "1\n", "{line}");
     }
+}
+
+#[test]
+fn a_script_that_names_its_target_gets_no_question_and_no_warning() {
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    let fill = || operator.quietly("distkv commit --put a/1 x --put a/2 x --put b x");
+    fs::write(env.path().join("clean"), "\"$PROGRAM\" --timeout=30 delete-prefix a/\n").unwrap();
+    for line in [
+        "distkv delete-prefix a/; exit $?",
+        // A person starts the script.
+        "set -m; sh clean; exit $?",
+        // The command leads the session, as under `ssh -t`.
+        "exec \"$PROGRAM\" --timeout=30 delete-prefix a/",
+        // It leads a process group in the background, or has no controlling terminal.
+        "timeout 60 \"$PROGRAM\" --timeout=30 delete-prefix a/; exit $?",
+        "setsid --wait \"$PROGRAM\" --timeout=30 delete-prefix a/; exit $?",
+    ] {
+        fill();
+        assert_eq!(operator.terminal(line, "n\n"), (Some(0), "2\n".into()), "{line}");
+    }
     fill();
-    assert_eq!(operator.warns(delete, &["\"a/\""]), "2\n");
+    assert_eq!(operator.quietly("distkv delete-prefix a/"), "2\n");
+    assert_eq!(operator.quietly("distkv delete-prefix '' --allow-all"), "1\n");
 }
 
 #[test]
@@ -171,10 +198,10 @@ fn removing_nodes_and_replicas_is_confirmed() {
     operator.declines("distkv tune --replication-factor=1", &["from 3 to 1"], "distkv tune");
     operator.does_not_ask("distkv tune --replication-factor=3", 0);
 
-    let (code, shown) = operator.terminal(&format!("distkv leave {third}"), "yes\n");
+    let (code, shown) = operator.typed(&format!("distkv leave {third}"), "yes\n");
     assert!(code == Some(0) && shown.contains("left\n") && !shown.contains("No node"), "{shown}");
     operator.cluster.nodes.pop();
-    operator.warns("distkv tune --replication-factor=1", &["from 3 to 1"]);
+    operator.quietly("distkv tune --replication-factor=1");
     let unnamed = format!("distkv leave --no-wait --endpoints={second}");
     let output = operator.script(&unnamed);
     assert!(
@@ -182,6 +209,16 @@ fn removing_nodes_and_replicas_is_confirmed() {
         "{output:?}"
     );
     assert_eq!(output.ok(), "leaving\n");
+}
+
+#[test]
+fn a_script_finalizes_and_removes_named_nodes_quietly() {
+    let env = TestEnv::new();
+    let mut operator = Operator::new(&env, "node", 3, &["--feature-level=10"]);
+    let [second, third] = [1, 2].map(|nth| operator.cluster.nodes[nth].address.clone());
+    operator.quietly("distkv upgrade finalize");
+    operator.cluster.nodes.pop().unwrap().kill();
+    operator.quietly(&format!("distkv remove {third} --force && distkv leave {second} --no-wait"));
 }
 
 #[test]
@@ -205,7 +242,7 @@ fn restoring_and_loading_report_what_they_overwrite() {
     operator.does_not_ask(&format!("{all} --dry-run"), 0);
     operator.does_not_ask("distkv restore d --prefix a/", 1);
     operator.asks("distkv restore b --prefix a/", &["keeps those that exist"], "distkv scan");
-    operator.quietly("distkv restore b --prefix a/; distkv restore b --prefix a/ --overwrite -y");
+    operator.quietly("distkv restore b --prefix a/; distkv restore b --prefix a/ --overwrite");
     assert_eq!(operator.quietly("distkv scan"), "a/1\told\na/2\told\nb\tnew\n");
     assert!(operator.warns(all, &["ALL keys", "OVERWRITES"]).starts_with("restored"));
     assert_eq!(operator.quietly("distkv get b"), "old\n");
@@ -214,7 +251,9 @@ fn restoring_and_loading_report_what_they_overwrite() {
     other.quietly("distkv put b new; echo '{\"offset\":4,\"lines\":1}' > d.progress");
     other.asks("distkv load d", &["loads d (", "overwrites"], "distkv scan; ls d*");
     let source = operator.cluster.nodes[0].status().unwrap().cluster;
-    other.warns("distkv restore b --prefix a/", &["ANOTHER cluster", &source]);
+    other.declines("distkv restore b --prefix a/", &["ANOTHER cluster", &source], "distkv scan");
+    other.quietly("distkv restore b --prefix a/");
+    operator.declines("distkv restore b --prefix _queues/mail/", &["RUN AGAIN"], "distkv scan");
 }
 
 #[test]
@@ -228,8 +267,10 @@ fn replacing_a_file_is_confirmed() {
     operator.does_not_ask("distkv backup d", 1);
     operator.script("distkv load b").assert_refused("InvalidArgument", &["distkv restore"]);
     operator.declines("distkv dump b", &["not a dump"], "cksum b*");
-    assert_eq!(operator.warns("distkv dump b", &["not a dump"]), "dumped 2\n");
-    assert_eq!(operator.warns("distkv dump d --prefix=typo", &["empty file"]), "dumped 0\n");
+    assert_eq!(operator.quietly("distkv dump b"), "dumped 2\n");
+    let (code, shown) = operator.typed("distkv dump b --prefix=typo", "y\n");
+    assert!(code == Some(0) && shown.contains("with an empty file"), "{shown}");
+    assert_eq!(operator.quietly("distkv dump d --prefix=typo"), "dumped 0\n");
 }
 
 #[test]
@@ -242,7 +283,7 @@ fn replacing_a_salvage_is_confirmed() {
         format!("\"$PROGRAM\" salvage '{}' --out s", operator.cluster.nodes[0].data_dir.display());
     operator.does_not_ask(&line, 0);
     let first = fs::read(env.path().join("s")).unwrap();
-    let (code, shown) = operator.terminal(&line, "n\n");
+    let (code, shown) = operator.typed(&line, "n\n");
     assert!(code == Some(1) && shown.contains("replaces s, the backup of"), "{shown}");
     assert!(fs::read(env.path().join("s")).unwrap() == first);
     operator.quietly(&line);
@@ -269,7 +310,33 @@ fn access_changes_and_a_quota_on_all_keys_are_confirmed() {
     }
     operator.quietly(create);
     for (line, words) in lines {
-        operator.warns(line, &[words]);
+        match line.contains("$UNSET") {
+            true => operator.warns(line, &[words]),
+            false => operator.quietly(line),
+        };
+    }
+}
+
+#[test]
+fn replacing_a_key_and_revoking_a_node_certificate_are_confirmed() {
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    let certs = |arguments: &str| format!("\"$PROGRAM\" certs {arguments}");
+    for arguments in ["ca ca", "client root --ca=ca --out=c", "node localhost --ca=ca --out=n"] {
+        operator.script(&certs(arguments)).ok();
+    }
+    let files = || operator.quietly("cksum ca/ca.* c/*");
+    for (arguments, words) in [
+        ("client shop --ca=ca --out=c --force", "for `root`, with ones for `shop`"),
+        ("revoke n --ca=ca", "revokes a node certificate"),
+    ] {
+        let before = files();
+        let (code, shown) = operator.typed(&certs(arguments), "n\n");
+        assert!(code == Some(1) && shown.contains(words), "{shown}");
+        assert_eq!(files(), before);
+        let output = operator.script(&certs(arguments));
+        assert!(output.code == Some(0) && !output.stderr.contains("warning"), "{output:?}");
+        assert_ne!(files(), before);
     }
 }
 
@@ -283,9 +350,13 @@ fn ending_locks_and_leases_by_name_is_confirmed() {
     let line = format!("distkv revoke-leases --owner '{}'", leases[0].owner.as_ref().unwrap());
     operator.script("distkv revoke-leases --owner '' -y").assert_refused("NotFound", &[]);
     operator.asks(&line, &["(1 now)"], "distkv leases | wc -l");
+    let _second = holder.lease(ttl, CallOptions::default()).wait().unwrap();
+    operator.quietly(&line);
 
     let lock = holder.lock("job".into(), ttl, None).wait().unwrap();
     operator.does_not_ask(&format!("distkv break-lock job {}", lock.token() + 1), 1);
     let token = format!("token {}", lock.token());
     operator.asks("distkv break-lock job", &["\"job\"", &token], "distkv locks | wc -l");
+    let _other = holder.lock("other".into(), ttl, None).wait().unwrap();
+    operator.quietly("distkv break-lock other");
 }

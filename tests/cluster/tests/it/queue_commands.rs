@@ -338,7 +338,7 @@ fn queues_are_kept_by_a_flag_and_restored_one_at_a_time() {
     }
     for count in ["restored", "kept"] {
         let output = restore("_queues/mail/");
-        assert!(output.stderr.contains("RUN AGAIN"), "{output:?}");
+        assert_eq!(output.stderr, "");
         assert_eq!(parsed(output)[count], 6);
     }
     for value in values {

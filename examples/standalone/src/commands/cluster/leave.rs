@@ -56,7 +56,8 @@ impl Leave {
             None => client.status().wait()?.node.parse()?,
         };
         if !self.cancel {
-            self.confirm.ask_or_warn(Some(&client), || {
+            let ask = if self.node.is_some() { Confirm::ask } else { Confirm::ask_or_warn };
+            ask(&self.confirm, Some(&client), || {
                 let unnamed = ". No node was named, so this is the responding node";
                 let note = if self.node.is_none() { unnamed } else { "" };
                 let node = node_name::describe(node, &client);

@@ -37,7 +37,7 @@ impl Remove {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let node = self.node.resolve(&client)?;
-        self.confirm.ask_or_warn(Some(&client), || {
+        self.confirm.ask(Some(&client), || {
             let forced =
                 ". With --force, all keys of a partition that has no quorum without it are lost";
             let note = if self.force { forced } else { "" };

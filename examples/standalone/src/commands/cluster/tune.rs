@@ -67,7 +67,7 @@ impl Tune {
         if let Some(factor) = change.replication_factor {
             let current = client.scaling(options.clone()).wait()?.settings.replication_factor;
             if factor < current {
-                self.confirm.ask_or_warn(Some(&client), || {
+                self.confirm.ask(Some(&client), || {
                     Ok(format!(
                         "lowers the replication factor from {current} to {factor}, which deletes replicas (node failures that a partition then tolerates: {})",
                         factor.saturating_sub(1) / 2

@@ -42,7 +42,7 @@ impl Upgrade {
                 let level = status.members.iter().filter_map(|member| member.supported).min();
                 // Otherwise there is nothing to finalize, or a member is too old.
                 if level.is_none_or(|level| level > status.level) {
-                    confirm.ask_or_warn(Some(&client), || {
+                    confirm.ask(Some(&client), || {
                         Ok(format!(
                             "raises the feature level from {} permanently, so older versions can no longer join or open the data",
                             status.level

@@ -89,7 +89,7 @@ impl Dump {
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };
         if let (0, Some((file, size))) = (before + dumped, self.replaced()) {
-            self.confirm.ask_or_warn(Some(&reader.client), || {
+            self.confirm.ask(Some(&reader.client), || {
                 Ok(format!(
                     "replaces {} ({size}) with an empty file, because no key was found",
                     file.display()
@@ -119,13 +119,13 @@ impl Dump {
 
     fn confirm_replacement(&self, client: &Client) -> Result<()> {
         let Some((file, size)) = self.replaced() else { return Ok(()) };
-        let effect = |message| Ok(format!("replaces {} ({size}), {message}", file.display()));
-        match is_dump(file, self.format) {
-            true => self.confirm.ask(Some(client), || effect("an earlier dump")),
-            false => self
-                .confirm
-                .ask_or_warn(Some(client), || effect("which is not a dump in this format")),
-        }
+        self.confirm.ask(Some(client), || {
+            let contents = match is_dump(file, self.format) {
+                true => "an earlier dump",
+                false => "which is not a dump in this format",
+            };
+            Ok(format!("replaces {} ({size}), {contents}", file.display()))
+        })
     }
 
     /// The interrupted dump to resume; empty without `--resume`.

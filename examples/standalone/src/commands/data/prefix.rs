@@ -66,7 +66,7 @@ impl DeletePrefix {
         let (client, _) = self.target.connect()?;
         let needs_flag = self.prefix.is_empty() && !self.allow_all;
         if !needs_flag {
-            self.confirm.ask_or_warn(Some(&client), || Ok(self.effect(&client)))?;
+            self.confirm.ask(Some(&client), || Ok(self.effect(&client)))?;
         }
         let delete = if self.keep_jobs {
             Client::delete_prefix_keeping_locks_and_jobs
@@ -86,15 +86,13 @@ impl DeletePrefix {
 
     fn effect(&self, client: &Client) -> String {
         let mut effect = format!("deletes {}", findings::keys_with(self.prefix.as_bytes()));
-        if self.confirm.will_prompt() {
-            let counting = client.count(bytes(self.prefix.clone()), CallOptions::default());
-            // A rate quota may refuse the count, but never the delete.
-            effect += &match counting.wait_for(COUNT_TIMEOUT) {
-                Some(Ok(count)) => format!(" ({count} now)"),
-                _ => " (they could not be counted)".into(),
-            };
-            counting.cancel();
-        }
+        let counting = client.count(bytes(self.prefix.clone()), CallOptions::default());
+        // A rate quota may refuse the count, but never the delete.
+        effect += &match counting.wait_for(COUNT_TIMEOUT) {
+            Some(Ok(count)) => format!(" ({count} now)"),
+            _ => " (they could not be counted)".into(),
+        };
+        counting.cancel();
         let except = match (self.keep_jobs, self.keep_locks) {
             (true, _) => ", except queues, held locks and elections",
             (false, true) => ", except held locks and elections",

@@ -83,7 +83,7 @@ impl RevokeLeases {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         if let Some(owner) = &self.owner {
-            self.confirm.ask_or_warn(Some(&client), || {
+            self.confirm.ask(Some(&client), || {
                 let total =
                     client.leases(Some(owner.clone()), 1, CallOptions::default()).wait()?.total;
                 Ok(format!("revokes all leases of {owner:?} ({total} now), and deletes their keys"))

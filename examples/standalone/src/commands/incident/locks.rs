@@ -112,7 +112,7 @@ impl BreakLock {
                     || Error::new(Kind::NotFound, "the lock is not held; see `distkv locks`");
                 let held = client.get(fence(0).key, options.clone()).wait()?.ok_or_else(free)?;
                 // A token that is given can only match the holder that the user has seen.
-                self.confirm.ask_or_warn(Some(&client), || {
+                self.confirm.ask(Some(&client), || {
                     Ok(format!(
                         "takes \"{}\" from its current holder (token {}), which may keep running alongside the next one",
                         findings::key(&name),

@@ -174,7 +174,6 @@ impl Restore {
             return Ok(());
         }
         let origin = api::backup_origin(&self.src)?;
-        let is_foreign = client.status().wait().is_ok_and(|it| it.cluster != origin.cluster);
         let effect = || {
             let mut effect = format!(
                 "restores {}, to their state at {}, and {} those that exist",
@@ -196,7 +195,7 @@ impl Restore {
             if is_queue(prefix) {
                 effect += ". They are a queue, whose jobs that were done since then RUN AGAIN";
             }
-            if is_foreign {
+            if client.status().wait().is_ok_and(|it| it.cluster != origin.cluster) {
                 effect += &format!(
                     ". The backup is of ANOTHER cluster, {}, whose key group rules for these keys are declared permanently",
                     origin.cluster
@@ -204,7 +203,7 @@ impl Restore {
             }
             Ok(effect)
         };
-        match self.overwrite || prefix.is_empty() || is_foreign || is_queue(prefix) {
+        match prefix.is_empty() {
             true => self.confirm.ask_or_warn(Some(client), effect),
             false => self.confirm.ask(Some(client), effect),
         }
@@ -231,9 +230,9 @@ pub fn confirm_replacement(
     match api::backup_origin(file) {
         Ok(old) if confirm.will_prompt() && replaceable(&old)? => confirm
             .ask(client, || effect(format!("the backup of {}", backup::time(old.created_ms)))),
-        Err(error) if error.kind() != Kind::InvalidArgument => confirm.ask_or_warn(client, || {
-            effect("a backup that is corrupt or has a newer format".into())
-        }),
+        Err(error) if error.kind() != Kind::InvalidArgument => {
+            confirm.ask(client, || effect("a backup that is corrupt or has a newer format".into()))
+        }
         _ => Ok(()),
     }
 }

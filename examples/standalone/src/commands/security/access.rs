@@ -182,17 +182,16 @@ impl Role {
             }
             Role::Grant { role, permission, prefix, confirm, target } => {
                 let prefix = prefix.into_vec();
-                let effect = prefix.is_empty().then(|| {
-                    format!(
-                        "gives the role {role:?} {permission} access to {}",
-                        findings::keys_with(&prefix)
-                    )
-                });
-                let change = AccessChange::GrantPrefix { role, prefix, permission };
-                match effect {
-                    Some(effect) => apply_confirmed(&target, &confirm, effect, change, "granted\n"),
-                    None => apply(&target, change, "granted\n"),
+                let (client, options) = target.connect()?;
+                if prefix.is_empty() {
+                    confirm.ask_or_warn(Some(&client), || {
+                        let keys = findings::keys_with(&prefix);
+                        Ok(format!("gives the role {role:?} {permission} access to {keys}"))
+                    })?;
                 }
+                let change = AccessChange::GrantPrefix { role, prefix, permission };
+                client.change_access(change, options).wait()?;
+                report::print_result("granted\n")
             }
             Role::Revoke { role, prefix, confirm, target } => {
                 let prefix = prefix.into_vec();
@@ -261,7 +260,7 @@ fn apply_confirmed(
     result: &str,
 ) -> Result<ExitCode> {
     let (client, options) = target.connect()?;
-    confirm.ask_or_warn(Some(&client), || Ok(effect))?;
+    confirm.ask(Some(&client), || Ok(effect))?;
     client.change_access(change, options).wait()?;
     report::print_result(result)
 }

@@ -141,7 +141,7 @@ impl Issue {
     fn confirm_replacement(&self, name: &str) -> Result<()> {
         let effect = format!("replaces the certificate and private key in {}", self.out.display());
         match common_name(&self.out.join(CERT)).filter(|old| old != name) {
-            Some(old) => self.confirm.ask_or_warn(None, || {
+            Some(old) => self.confirm.ask(None, || {
                 Ok(format!("{effect}, which are for `{old}`, with ones for `{name}`"))
             }),
             None => self.confirm.ask(None, || Ok(effect)),

@@ -115,7 +115,7 @@ fn serial(path: &Path, ca: &X509Certificate<'_>, confirm: &Confirm) -> Result<Bi
         Some(it) if it.verify_signature(Some(ca.public_key())).is_ok() => {
             if is_node_subject(&it) {
                 let effect = "revokes a node certificate: once the list is installed, peers refuse every node that still uses it";
-                confirm.ask_or_warn(None, || Ok(effect.into()))?;
+                confirm.ask(None, || Ok(effect.into()))?;
             }
             Ok(it.serial.clone())
         }
