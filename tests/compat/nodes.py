@@ -65,7 +65,7 @@ class Node:
 
 
 class Cluster(ExitStack):
-    """Up to three nodes in `directory`/n0, n1 and n2. Leaving the context kills them."""
+    """Nodes in `directory`/n0, n1 and so on. Leaving the context kills them."""
 
     def __init__(self, directory: Path, size: int = 3) -> None:
         super().__init__()
@@ -80,10 +80,10 @@ class Cluster(ExitStack):
             node.wait_ready()
         self.wait_settled()
 
-    def reopen(self, binary: Path) -> None:
+    def reopen(self, binary: Path, *flags: str) -> None:
         """Starts all nodes on existing data directories, which may record other addresses."""
         for node in self.nodes:
-            node.start(binary, f"--join={self.endpoints}")
+            node.start(binary, f"--join={self.endpoints}", *flags)
         for node in self.nodes:
             node.wait_ready()
 

@@ -19,17 +19,26 @@ import limits
 import ormsgpack
 import pytest
 from builds import Release, since
+from celery import Celery
+from celery.app.task import Context
+from celery_apps import celery_app, take_task
 from django.conf import settings
 from django.test import override_settings
+from kombu import Exchange, Queue
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
-
-pytestmark = pytest.mark.parametrize("release", since("0ac056ba"), indirect=True)
 
 NEW = "distkv"
 # Slashes and percent signs are escaped, and keys of more than 1,024 bytes are hashed.
 PREFIX = "shop/100%"
 VALUES = {"cart/1%2F": {"items": [1, 2]}, "ü": date(2020, 2, 29), "k" * 1024: b"\0\xff", "k" * 1025: "long", "n": 41}
+
+with_celery = pytest.mark.parametrize("release", since("9a82615f"), indirect=True)
+
+
+@pytest.fixture(scope="module", params=since("0ac056ba"))
+def release(request: pytest.FixtureRequest) -> Release:
+    return Release(request.param)
 
 
 @pytest.fixture
@@ -146,6 +155,57 @@ def test_langgraph_with_a_large_channel(old: str, client: distkv.Client) -> None
     if old.endswith("0ac056ba"):
         with pytest.raises(ormsgpack.MsgpackDecodeError):
             older(client).get_tuple(config)
+    else:
+        assert older(client).get_tuple(config) == newer(client).get_tuple(config)
+
+
+@pytest.fixture(params=[{}, {"key_prefix": f"{PREFIX}:eu"}], ids=["default", "prefix"])
+def apps(old: str, client: distkv.Client, request: pytest.FixtureRequest) -> Iterator[list[tuple[Celery, Celery]]]:
+    """A writer and a reader in both orders, because both versions run during a deploy."""
+    address = client.status().address
+    with celery_app(old, address, **request.param) as older, celery_app(NEW, address, **request.param) as newer:
+        yield [(older, newer), (newer, older)]
+
+
+@with_celery
+def test_celery_tasks_and_bindings(apps: list[tuple[Celery, Celery]]) -> None:
+    for index, (writer, reader) in enumerate(apps):
+        # A long name is hashed.
+        for queue in ("celery", "mail/100%", "q" * 300):
+            sent = writer.send_task("add", (2, date(2020, 2, 29)), queue=queue)
+            assert take_task(reader, queue) == (sent.id, [2, date(2020, 2, 29)])
+        exchange = Exchange(f"orders/{index}", "topic")
+        with writer.connection() as connection:
+            Queue("eu", exchange, "eu.*")(connection).declare()
+        sent = reader.send_task("ship", exchange=exchange, routing_key="eu.at", declare=[exchange])
+        assert take_task(writer, "eu") == (sent.id, [])
+
+
+@with_celery
+def test_celery_results(apps: list[tuple[Celery, Celery]]) -> None:
+    for index, (writer, reader) in enumerate(apps):
+        done, failed, group = (f"{name}/{index}" for name in ("done", "failed", "group"))
+        writer.backend.mark_as_done(done, {"sum": 5})
+        writer.backend.mark_as_failure(failed, KeyError("ada"))
+        writer.GroupResult(group, [writer.AsyncResult(done), writer.AsyncResult(failed)]).save()
+        results = reader.GroupResult.restore(group, app=reader)
+        assert [(it.state, repr(it.result)) for it in results] == [
+            ("SUCCESS", "{'sum': 5}"),
+            ("FAILURE", "KeyError('ada')"),
+        ]
+
+
+@with_celery
+def test_celery_completes_a_started_chord(apps: list[tuple[Celery, Celery]]) -> None:
+    for writer, reader in apps:
+        header = [writer.AsyncResult("0"), writer.GroupResult("nested", [writer.AsyncResult("1")])]
+        body = writer.signature("total", task_id="body")
+        writer.backend.apply_chord(("chord/1", header), body)
+        writer.backend.set_chord_size("chord/1", 2)
+        for index, app in enumerate((writer, reader)):
+            request = Context(id=str(index), group="chord/1", group_index=index, chord=dict(body))
+            app.backend.on_chord_part_return(request, "SUCCESS", 10 + index)
+        assert take_task(reader) == ("body", [[10, [11]]])
 
 
 def test_json_map(old: str, client: distkv.Client) -> None:

@@ -61,6 +61,14 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
             "http_listen": free_address(),
             "disable_request_metrics": True,
             "log_format": "text",
+            "leader_zone": "east",
+            "local_reads": True,
+            "ephemeral": True,
+            "drain_timeout": "20s",
+            "backup_dir": str(tmp_path / "backups"),
+            "backup_interval": "2h",
+            "backup_keep": 3,
+            "tls_server_name": node.address.partition(":")[0],
         }
         released = re.findall(r"--([\w-]+)", " ".join(recorded_interface(release.commit)["distkv serve"]))
         names = {flag.replace("-", "_") for flag in released} - {"config", "help"}

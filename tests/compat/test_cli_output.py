@@ -1,6 +1,7 @@
 """Commands give a release's exit codes, data output and JSON keys, with the old and the new client on new nodes."""
 
 import json
+import re
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from builds import NEW_BINARY, Release, since
 from cli_help import interface, recorded_interface
 from nodes import Cluster, certificates
-from processes import run, run_unchecked, spawn, wait_until
+from processes import TIMEOUT, run, run_unchecked, spawn, wait_until
 
 # Scripts parse the output of these commands, so it must stay identical; JSON objects may gain keys.
 DATA_COMMANDS = [
@@ -68,6 +69,9 @@ THIRD_DATA_COMMANDS = [
     "queue stats mail --json",
 ]
 THIRD_FAILING_COMMANDS = ["colocate order/ --segments 2", "queue run mail --try -- true", "break-lock absent"]
+# Added by 9a82615f.
+FOURTH_DATA_COMMANDS = ["delete-prefix _ --keep-jobs --yes --json", "queue requeue mail --all --json"]
+FOURTH_FAILING_COMMANDS = ["queue work mail -- ./absent", "queue put mail value --lines"]
 
 Observations = dict[str, set[str]]
 
@@ -98,7 +102,9 @@ def observe_data_commands(release: Release, client: Path, server: Path, director
         commands += SECOND_DATA_COMMANDS + SECOND_FAILING_COMMANDS
     if release.commit in since("0ac056ba"):
         commands += THIRD_DATA_COMMANDS + THIRD_FAILING_COMMANDS
-    succeeding = DATA_COMMANDS + SECOND_DATA_COMMANDS + THIRD_DATA_COMMANDS
+    if release.commit in since("9a82615f"):
+        commands += FOURTH_DATA_COMMANDS + FOURTH_FAILING_COMMANDS
+    succeeding = DATA_COMMANDS + SECOND_DATA_COMMANDS + THIRD_DATA_COMMANDS + FOURTH_DATA_COMMANDS
     with Cluster(directory, 1) as cluster:
         cluster.bootstrap(server)
         (directory / "input.tsv").write_text("binary\t\\xff\\t\n\\xfe\tvalue\n")
@@ -108,6 +114,8 @@ def observe_data_commands(release: Release, client: Path, server: Path, director
             result = run_unchecked(client, *arguments, cwd=directory, stdin="from stdin")
             assert (result.returncode == 0) == (command in succeeding), result
             observed[command] = {f"exit code {result.returncode}"}
+            if command in succeeding and not result.stderr:
+                observed[command].add("nothing on stderr")
             if "--json" in command:
                 objects = result.stdout.splitlines() if command.startswith("scan") else [result.stdout]
                 for index, text in enumerate(objects):
@@ -139,6 +147,14 @@ def observe_admin_commands(release: Release, client: Path, server: Path, directo
         if release.commit in since("e09bf78"):
             record("health", "--wait=120")
             record("ok-to-stop", third.address, "--wait=120")
+        if release.commit in since("9a82615f"):
+            call("pause")
+            call("leave", third.address, "--no-wait")
+            observed["leave --cancel"] = set(
+                json_schema(json.loads(call("leave", third.address, "--cancel", "--json")))
+            )
+            call("resume")
+            cluster.wait_settled()
         third.stop(signal.SIGKILL)
         record("remove", third.address, "--force")
         record("leave", second.address, "--wait=120")
@@ -206,10 +222,37 @@ def observe_queue_commands(client: Path, server: Path, directory: Path) -> Obser
             line = command.replace("JOB", job).replace("DELAYED", delayed)
             result = run_unchecked(client, *with_flags(line, "--endpoints", cluster.endpoints, "--timeout=60"))
             assert (result.returncode == 0) == succeeds, result
-            # Ids are random.
-            output = result.stdout.replace(job, "JOB")
+            # Ids and times differ between runs.
+            output = re.sub(r'("died_at_ms": *)\d+', r"\g<1>0", result.stdout.replace(job, "JOB"))
             items = map(str, json.loads(output).items()) if "--json" in command else [output]
             observed[command] = {f"exit code {result.returncode}", *items}
+    return observed
+
+
+def observe_worker_commands(client: Path, server: Path, directory: Path) -> Observations:
+    """Adds jobs in bulk and with a deduplication key, and has a worker fail one of them."""
+    with Cluster(directory, 1) as cluster:
+        cluster.bootstrap(server)
+
+        def call(command: str, stdin: str = "") -> str:
+            return cluster.cli(client, "queue", *command.split(), stdin=stdin)
+
+        assert len(call("put mail --lines", "good 1\ngood 2\n").splitlines()) == 2
+        assert call("put mail bad --key=k --window=1h") == call("put mail other --key=k")
+        observed = {"queue list": set(json_schema(json.loads(call("list --json"))))}
+        work = with_flags(
+            "queue work mail --max-attempts=1 -- grep good", "--endpoints", cluster.endpoints, "--timeout=60"
+        )
+        log = directory / "output"
+        with log.open("w") as file, spawn(client, *work, stdout=file) as worker:
+            wait_until(lambda: call("dead mail"), "the last job to fail")
+            worker.terminate()
+            assert worker.wait(TIMEOUT) == 0
+        assert log.read_text() == "good 1\ngood 2\n"
+        observed["queue dead"] = set(json_schema(json.loads(call("dead mail --json"))))
+        _, attempts, value, _, error = call("dead mail --errors").rstrip("\n").split("\t")
+        assert (attempts, value, bool(error)) == ("1", "bad", True)
+        observed["queue requeue --all"] = {call("requeue mail --all")}
     return observed
 
 
@@ -259,6 +302,11 @@ def observe(release: Release, client: Path, server: Path, directory: Path) -> Ob
     if release.commit in since("0ac056ba"):
         observed |= observe_queue_commands(client, server, directory / "queues")
         observed |= observe_incident_commands(client, server, directory / "incidents")
+    if release.commit in since("9a82615f"):
+        observed |= observe_worker_commands(client, server, directory / "workers")
+        certs = certificates(client, directory / "certs")
+        run(client, "certs", "crl", "--ca=ca", cwd=certs)
+        observed["certs crl"] = {file.name for file in (certs / "ca").iterdir()}
     return observed
 
 

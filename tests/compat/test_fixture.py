@@ -9,28 +9,31 @@ from pathlib import Path
 import distkv
 import pytest
 from builds import NEW_BINARY
+from celery_apps import celery_app, take_task
 from distkv.contrib.django import Cache
 from nodes import Cluster
 from processes import run
 
-# Each archive holds n0, n1 and n2 of a cluster that was ended by SIGKILL, so some writes are only in the WAL.
+# Each archive holds n0, n1, ... of a cluster that was ended by SIGKILL, so some writes are only in the WAL.
 # The digest is the SHA-256 of the `repr` of the sorted list of (key, value, revision).
 FIXTURES = {
     "format-1.tar.xz": (2802, "ac374ca0c6aec2d0977b2d41658815aefc0b7a80400ac953760a2447d965a66f"),
     "level-6.tar.xz": (1591, "4f0844afdd4286a3e8ab42d021e96665a407b335469fd1726e929985b7cc9109"),
     "level-10.tar.xz": (1002, "01650896f2c493a765d100b5c6ab539aa580adaec8b295f04e47ed9a1e28171f"),
+    "level-13.tar.xz": (1099, "ff2addb22bcff76a53a8dce52a1f648ca634ca203fdec72a5994189cad9e868b"),
 }
 # The prefixes that a digest covers, if not all keys. Jobs and cache entries are checked through their own APIs.
-PREFIXES = {"level-10.tar.xz": ("plain/", "user/")}
+PREFIXES = {"level-10.tar.xz": ("plain/", "user/"), "level-13.tar.xz": ("plain/",)}
+FLAGS = {"level-13.tar.xz": ("--ephemeral", "--local-reads")}
 
 
 @contextmanager
 def opened(archive: str, directory: Path) -> Iterator[distkv.Client]:
     run("tar", "-xf", Path(__file__).parent / "fixtures" / archive, "-C", directory)
-    with Cluster(directory) as cluster:
+    with Cluster(directory, len(list(directory.glob("n?")))) as cluster:
         for node in cluster.nodes:
             run(NEW_BINARY, "verify", node.directory)
-        cluster.reopen(NEW_BINARY)
+        cluster.reopen(NEW_BINARY, *FLAGS.get(archive, ()))
         with distkv.connect(cluster.endpoints, timeout=60) as client:
             yield client
 
@@ -113,3 +116,24 @@ def test_level_10_keeps_key_groups_jobs_quota_cache_and_backup(tmp_path: Path) -
             assert watch.next(timeout=60).key == b"user/7/new"
         with client.lock("job", timeout=60) as lock:
             assert lock.token > saved["token"]
+
+
+def test_level_13_keeps_members_deduplication_key_celery_values_and_backup(tmp_path: Path) -> None:
+    archive = "level-13.tar.xz"
+    with opened(archive, tmp_path) as client:
+        saved = json.loads((tmp_path / "expected.json").read_text())
+        assert client.get("late") == b"only in the log"
+        assert (client.upgrade_status().level, len(client.members())) == (13, 4)
+        distkv.restore(tmp_path / "store.backup", tmp_path / "restored")
+        with distkv.open(tmp_path / "restored") as restored:
+            assert pairs(restored, archive) == pairs(client, archive)
+            for store in (client, restored):
+                mail = store.queue("mail")
+                assert str(mail.put_once("again", key="k")) == saved["once"]
+                assert mail.stats().ready == 3
+                assert [job.error for job in mail.dead()] == ["no such mailbox"]
+                assert store.ttl("plain/ttl/1").remaining > 1e8
+
+        with celery_app("distkv", client.status().address) as app:
+            assert app.backend.get_result("done") == 42
+            assert take_task(app) == ("waiting", [2, 3])

@@ -67,6 +67,17 @@ CALLS = [
     ("distkv.v1.Queues/CommitJobs", b"\x32\x0e" + QUEUE + b"\x12\x06second", b"\x12\x20"),
     ("distkv.v1.Queues/Claim", QUEUE + b"\x18\x90\x4e", b"\x12\x06second"),
     ("distkv.v1.Queues/Ack", claim, EMPTY),
+    # The second call adds no job, so the queue has one.
+    *[("distkv.v1.Queues/EnqueueOnce", b"\x0a\x0d" + QUEUE + b"\x12\x05third\x12\x01k\x18\xc0\xcf\x24", b"\x0a\x20")]
+    * 2,
+    ("distkv.v1.Queues/ListQueues", b"", QUEUE),
+    ("distkv.v1.Queues/GetQueueStats", QUEUE, b"\x08\x01"),
+    ("distkv.v1.Queues/Claim", QUEUE + b"\x18\x90\x4e\x20\x01", b"\x12\x05third"),
+    ("distkv.v1.Queues/ReleaseJob", claim, EMPTY),
+    ("distkv.v1.Queues/Claim", QUEUE + b"\x18\x90\x4e\x20\x01", b"\x12\x05third"),
+    ("distkv.v1.Queues/Retry", lambda responses: claim(responses) + b"\x1a\x04boom", EMPTY),
+    ("distkv.v1.Queues/ListDeadJobs", QUEUE, b"\x12\x05third\x18\x01\x22\x04boom"),
+    ("distkv.v1.Queues/RequeueDeadJobs", QUEUE, b"\x08\x01"),
     ("distkv.v1.Cluster/GetStatus", b"", b"\x30\x04\x38\x03"),
     ("distkv.v1.Cluster/Describe", b"", b'"partitions":4'),
     ("distkv.v1.Cluster/Routes", b"", b"\x10\x04"),

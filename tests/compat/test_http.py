@@ -29,6 +29,10 @@ def test_routes_respond(release: Release, tmp_path: Path) -> None:
         if release.commit in since("0ac056ba"):
             for route in ("/servez", "/", "/status.json"):
                 assert get(address, route)[0] == 200, route
+        if release.commit in since("9a82615f"):
+            # An empty queue has no series.
+            cluster.cli(NEW_BINARY, "queue", "put", "mail", "value")
+            wait_until(lambda: 'queue="mail"' in get(address, "/metrics")[1], "the queue's metrics")
         status, metrics = get(address, "/metrics")
         assert status == 200
     manual = (release.source / "docs/monitoring.md").read_text()

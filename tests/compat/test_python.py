@@ -37,7 +37,8 @@ def test_recipes_run(release: Release, tmp_path: Path) -> None:
     ("release", "page"),
     [(commit, page) for commit in RELEASES for page in ("python/README.md", "docs/python.md")]
     + [(commit, "docs/transactions.md") for commit in since("e09bf78")]
-    + [(commit, f"docs/{page}.md") for commit in since("0ac056ba") for page in ("keys", "queues", "frameworks")],
+    + [(commit, f"docs/{page}.md") for commit in since("0ac056ba") for page in ("keys", "queues", "frameworks")]
+    + [(commit, f"docs/{page}.md") for commit in since("9a82615f") for page in ("celery", "local-reads")],
     indirect=["release"],
 )
 def test_documented_programs_run(release: Release, page: str, tmp_path: Path) -> None:

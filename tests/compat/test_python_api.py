@@ -82,7 +82,8 @@ def class_problems(old: ast.ClassDef, new: type, overridden: set[str]) -> Iterat
 @pytest.mark.parametrize(
     ("release", "module_name", "file_name"),
     [(commit, *module) for commit in RELEASES for module in [("distkv", "__init__.py"), ("distkv.aio", "aio.py")]]
-    + [(commit, f"distkv.contrib.{name}", f"contrib/{name}.py") for commit in since("0ac056ba") for name in ADAPTERS],
+    + [(commit, f"distkv.contrib.{name}", f"contrib/{name}.py") for commit in since("0ac056ba") for name in ADAPTERS]
+    + [(commit, "distkv.contrib.celery", "contrib/celery/__init__.py") for commit in since("9a82615f")],
     indirect=["release"],
 )
 def test_names_and_parameters_exist(release: Release, module_name: str, file_name: str) -> None:
