@@ -45,6 +45,9 @@ metadata:
   name: shop
 spec:
   replicas: 3
+  # If a pod is killed before it has drained, its replicas are rebuilt before the next pod stops. This must exceed
+  # the grace period (60 s), the time to notice the loss (5 s) and the time to copy the data (32 s for 500 MiB).
+  minReadySeconds: 100
   strategy:
     type: RollingUpdate
     # An old pod stops only when a new one can take its data.
@@ -55,8 +58,8 @@ spec:
     metadata:
       labels: {app: shop}
     spec:
-      # More than preStop and --graceful-timeout together.
-      terminationGracePeriodSeconds: 45
+      # The hook (drain_timeout, 25 s), then --graceful-timeout (30 s), and 5 s more.
+      terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -82,7 +85,7 @@ spec:
             - gunicorn
             - --bind=0.0.0.0:8000
             - --workers=4
-            - --graceful-timeout=35 # for the last requests and drain_timeout
+            - --graceful-timeout=30 # above drain_timeout: without the hook, SIGTERM starts the drain
             - --no-control-socket # the home directory is read-only
             - shop:app
           env:
@@ -92,8 +95,13 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+            # cluster_name keeps out the pods of other services and namespaces. zone spreads replicas over machines.
             - name: LOCATION
               value: "distkv:///var/lib/distkv/data?ephemeral=true&drain_timeout=25s\
+                &cluster_name=shop.$(NAMESPACE)&zone=$(NODE_NAME)\
                 &listen=$(POD_IP):7400&http_listen=0.0.0.0:7480\
                 &join=shop-peers.$(NAMESPACE).svc:7400&bootstrap_expect=3\
                 &tls_dir=/etc/distkv/tls&tls_server_name=shop-peers\
@@ -117,9 +125,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
           lifecycle:
-            # Requests still arrive for a moment after a pod is deleted. distkv itself needs no hook.
+            # Moves the data away while the service still runs. A sidecar proxy must outlive this hook.
+            # It lasts at least 5 s, because requests still arrive for a moment after a pod is deleted.
             preStop:
-              exec: {command: [sleep, "5"]}
+              exec:
+                command: [sh, -c, "distkv drain /var/lib/distkv/data & sleep 5; wait $!"]
           resources:
             requests: {cpu: "1", memory: 2Gi, ephemeral-storage: 5Gi}
             limits: {memory: 2Gi}

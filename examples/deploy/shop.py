@@ -5,7 +5,7 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 from distkv.contrib.cachelib import Cache
 
-# This starts the node. The last worker to exit drains it.
+# This starts the node. The preStop hook or SIGTERM drains it.
 cache = Cache(os.environ["LOCATION"], default_timeout=0)
 
 

@@ -1,12 +1,15 @@
 """Checks the unit, the manifest and the Dockerfile, and runs their commands with local paths and addresses."""
 
 import json
+import os
 import re
 import shlex
+import signal
 import sys
 import tomllib
 from urllib.parse import parse_qsl, urlsplit
 
+import distkv
 import pytest
 import yaml
 from conftest import HttpEndpoint
@@ -24,15 +27,24 @@ def embedded(examples):
     return {f"{item['kind']}/{item['metadata']['name']}": item["spec"] for item in items}
 
 
-def location_of(container):
+def location_of(container, namespace="test"):
     """Returns the directory and the settings in a container's LOCATION, as a pod at 10.0.0.1 gets it."""
-    fields, environment = {"status.podIP": "10.0.0.1", "metadata.namespace": "test"}, {}
+    fields = {"status.podIP": "10.0.0.1", "metadata.namespace": namespace, "spec.nodeName": "worker-1.internal"}
+    environment = {}
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], value)
     url = urlsplit(environment["LOCATION"])
     assert (url.scheme, url.netloc) == ("distkv", "")
     return url.path, dict(parse_qsl(url.query, strict_parsing=True))
+
+
+def run_hook(container, directory):
+    """Runs the preStop hook with the `distkv` command that the wheel installs."""
+    original, _ = location_of(container)
+    hook = container["lifecycle"]["preStop"]["exec"]["command"]
+    path = f"{os.path.dirname(sys.executable)}:{os.defpath}"
+    return run_unchecked(*(word.replace(original, shlex.quote(str(directory))) for word in hook), env={"PATH": path})
 
 
 def serve_locally(node, arguments, environment, addresses):
@@ -176,11 +188,23 @@ def test_the_deployments_command_forms_a_cluster(examples, embedded, cluster, tm
     sites += map(start_pod, others)
     wait_until(lambda: all(node.http.status(ready["path"]) == 200 for node in cluster.nodes), "readiness")
     assert [site.get("/") for site in sites] == [(200, f"{visits}\n") for visits in (1, 2, 3)]
-    # The last pod has a quorum only if the others have drained.
-    for node in others:
-        node.process.terminate()
-        assert node.process.wait(60) == 0
-    assert sites[0].get("/") == (200, "4\n")
+    # The last pod has a quorum only if the others have drained: one by the hook, and one by SIGTERM.
+    hooked, terminated = others
+    hook = run_hook(container, hooked.directory)
+    assert hook.returncode == 0, hook.stderr
+    assert sites[1].get("/") == (200, "4\n")
+    os.killpg(hooked.process.pid, signal.SIGKILL)
+    terminated.process.terminate()
+    assert terminated.process.wait(60) == 0
+    assert sites[0].get("/") == (200, "5\n")
+
+
+def test_a_failed_drain_fails_the_hook(embedded, tmp_path):
+    [container] = embedded["Deployment/shop"]["template"]["spec"]["containers"]
+    with distkv.open(tmp_path / "data", shared=True, disk_reserve=0):
+        hook = run_hook(container, tmp_path / "data")
+    assert hook.returncode != 0
+    assert "ephemeral" in hook.stderr
 
 
 def test_the_deployment_is_consistent(examples, embedded):
@@ -213,11 +237,17 @@ def test_the_deployment_is_consistent(examples, embedded):
     assert deployment["replicas"] / 2 < int(settings["bootstrap_expect"]) <= deployment["replicas"]
     assert deployment["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
 
+    assert settings["zone"] == "worker-1.internal"
+    assert settings["cluster_name"] != location_of(container, "staging")[1]["cluster_name"]
+
     # Neither gunicorn nor Kubernetes may kill a draining node.
     graceful = int(re.search(r"--graceful-timeout=(\d+)", " ".join(container["command"]))[1])
-    _, pause = container["lifecycle"]["preStop"]["exec"]["command"]
-    assert int(settings["drain_timeout"].removesuffix("s")) < graceful
-    assert int(pause) + graceful < pod["terminationGracePeriodSeconds"]
+    pause = int(re.search(r"sleep (\d+)", container["lifecycle"]["preStop"]["exec"]["command"][-1])[1])
+    drain, grace = int(settings["drain_timeout"].removesuffix("s")), pod["terminationGracePeriodSeconds"]
+    assert drain + 5 <= graceful
+    assert max(pause, drain) + graceful + 5 <= grace
+    # The repair begins 5 s after a kill. It copies at 16 MiB/s what a drain is assumed to copy at 20 MiB/s.
+    assert grace + 5 + drain * 20 / 16 < deployment["minReadySeconds"]
 
 
 def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):
