@@ -271,6 +271,7 @@ test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 24 --deploys
 	$(SIM) --seeds 200 --deploys --inject BalanceBeforeRepair
 	$(SIM) --seeds 200 --deploys --inject NoProbation
+	$(SIM) --seeds 200 --deploys --inject EarlyShrink
 	$(SIM) --seeds 8 --local-reads --mixed-timeouts
 	$(SIM) --seeds 200 --local-reads --inject IgnoredHolder
 	$(SIM) --seeds 200 --local-reads --inject UnappliedLocalRead
@@ -293,8 +294,11 @@ compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and da
 test-deploy: build ### test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
 
-test-rollout: build ### take a gunicorn service with ephemeral nodes through deploys, scaling and crashes
-	.venv/bin/python -m pytest -s tests/rollout
+# The runs mostly wait for grace periods, so all start together.
+test-rollout: JOBS ?= 11
+test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=11 at once, or RUN=celery-hook
+	scripts/older.sh 9a82615f library >/dev/null
+	.venv/bin/python -m pytest $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
 
 test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
 	.venv/bin/python -m pytest --numprocesses=$(THREADS) tests/operations

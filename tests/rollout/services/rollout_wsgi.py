@@ -1,4 +1,4 @@
-"""The service under test: PUT stores the body under the path, and GET returns it. It has no start or exit hook."""
+"""The service for gunicorn: PUT stores the body under the path, and GET returns it. It has no exit hook."""
 
 import logging
 import os
@@ -7,8 +7,8 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 import distkv
 from distkv.contrib.cachelib import Cache
+from rollout_work import work
 
-logging.basicConfig(level=logging.INFO, format="%(asctime)s [%(process)d] %(levelname)s %(name)s %(message)s")
 cache = Cache(os.environ["LOCATION"], default_timeout=0)
 
 
@@ -18,9 +18,11 @@ def app(environ: WSGIEnvironment, start_response: StartResponse) -> Iterator[byt
     start_response("200 OK", [])
     yield b""
     try:
-        if environ["REQUEST_METHOD"] == "PUT":
+        if key == "/work":
+            work(lambda key: cache.set(key, key.encode()))
+        elif environ["REQUEST_METHOD"] == "PUT":
             yield b"ok " if cache.set(key, value) else b"error not stored"
-        else:
+        elif key != "/started":
             yield b"ok " + (cache.get(key) or b"")
     except distkv.Error as error:
         logging.error("request for %s failed: %r", key, error)
