@@ -26,6 +26,7 @@ class Settings(_TlsSettings, total=False):
 
     listen: str
     join: Addresses
+    cluster_name: str | None
     partitions: int | Literal["auto"] | None
     replication_factor: int | None
     vnodes: int | None
@@ -63,6 +64,7 @@ class ClientSettings(_TlsSettings, total=False):
     """The keywords of `distkv.connect` other than `timeout`."""
 
     token: str | None
+    cluster_name: str | None
 
 
 def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:

@@ -61,3 +61,6 @@ def test_health_reports_a_second_cluster_behind_the_name(service):
     service.publish(range(2), "records 0")
     with distkv.connect(service.address(0)) as db:
         until(lambda: any("another cluster" in problem for problem in db.health().problems))
+        # The other node still answers, but its address is no longer this service's.
+        service.publish([0], "records 0")
+        until(lambda: not any("another cluster" in problem for problem in db.health().problems))

@@ -26,6 +26,7 @@ const EVERYTHING: &str = r#"
     data_dir = "/data"
     in_memory = false
     join = ["a:1", "b:2"]
+    cluster_name = "shop"
     bootstrap = true
     bootstrap_expect = 2
     feature_level = 0
@@ -74,6 +75,7 @@ fn the_file_and_flags_are_equivalent() {
         "--data-dir=/data",
         "--in-memory=false",
         "--join=a:1,b:2",
+        "--cluster-name=shop",
         "--bootstrap",
         "--bootstrap-expect=2",
         "--feature-level=0",

@@ -21,7 +21,7 @@ impl Client {
     ///
     /// # Errors
     /// `InvalidArgument` for a location that does not parse; `Unavailable` if no member answers within the connect
-    /// timeout.
+    /// timeout; `WrongCluster` if those that answer have another `cluster_name`.
     pub fn connect(location: &str, options: ClientOptions) -> Op<Client> {
         Client::connect_with(location, options, Credentials::default())
     }
@@ -103,6 +103,7 @@ fn to_cluster(
             system::environment(),
             security,
         );
+        pool.set_cluster_name(credentials.cluster_name.clone());
         let connected = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
         let router = match connected {
             Ok(router) => router,

@@ -59,6 +59,10 @@ impl Client {
         let identity = Identity { cluster: Some(routes.cluster), ..Identity::default() };
         let pool =
             Pool::with_security(identity, None, &options.limits, system::environment(), security);
+        pool.set_cluster_name(match target {
+            Target::Cluster(credentials) => credentials.cluster_name.clone(),
+            Target::SharedStore(options) => options.cluster_name.clone(),
+        });
         let router = routes.start(&pool)?;
         let participant = match target {
             Target::Cluster(_) => None,

@@ -156,6 +156,16 @@ impl Error {
         self.kind() == Kind::Unavailable && self.message().contains("the node is not serving")
     }
 
+    /// A name has not been resolved in time. Unlike a failed lookup, that says nothing about its addresses.
+    pub(crate) fn slow_lookup() -> Error {
+        Error::new(Kind::Unavailable, "the DNS lookup has not finished; check the name servers")
+    }
+
+    /// Whether this is a `slow_lookup` error.
+    pub(crate) fn is_slow_lookup(&self) -> bool {
+        self.message().starts_with(Error::slow_lookup().message())
+    }
+
     /// A group has no leader, perhaps because it has lost its quorum.
     pub(crate) fn no_leader(cause: &str) -> Error {
         Error::new(

@@ -1,4 +1,4 @@
-//! The TLS and token flags of the client commands.
+//! The cluster name, TLS and token flags of the client commands.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,6 +15,9 @@ const TOKEN_FILE_BYTES: u64 = 4096;
 
 #[derive(Args)]
 pub struct Credentials {
+    /// Refuse a cluster that has another name [env: DISTKV_CLUSTER_NAME]
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<String>,
     /// Connect over TLS with ca.crt, tls.crt and tls.key from this directory [env: DISTKV_TLS_DIR]
     #[arg(long, value_name = "DIR")]
     tls_dir: Option<PathBuf>,
@@ -63,8 +66,12 @@ impl Credentials {
                 flag.clone().or_else(|| environment::get(name).map(PathBuf::from)),
             )?;
         }
-        let name = environment::get("tls_server_name").map(|it| it.to_string_lossy().into_owned());
-        settings.set_some("tls_server_name", self.tls_server_name.clone().or(name))?;
+        for (name, flag) in
+            [("cluster_name", &self.cluster_name), ("tls_server_name", &self.tls_server_name)]
+        {
+            let variable = environment::get(name).map(|it| it.to_string_lossy().into_owned());
+            settings.set_some(name, flag.clone().or(variable))?;
+        }
         settings.set_some("token", self.token()?)
     }
 

@@ -219,7 +219,7 @@ pub struct Settings {
     scope: SettingScope,
     pub(in crate::api) node: NodeOptions,
     pub(in crate::api) client: ClientOptions,
-    /// The TLS files apply to nodes too.
+    /// The TLS files and the cluster name apply to nodes too.
     pub(in crate::api) credentials: Credentials,
     /// Whether `listen` or `same_user_only` was set explicitly.
     pub(in crate::api) access_is_explicit: bool,
@@ -286,6 +286,7 @@ impl Settings {
     pub fn node_config(&self) -> Result<NodeOptions> {
         let mut options = self.node.clone();
         options.tls = self.credentials.tls.clone();
+        options.cluster_name = self.credentials.cluster_name.clone();
         options.timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
         Ok(options)
     }

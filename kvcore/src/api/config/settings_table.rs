@@ -40,6 +40,15 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         apply: Apply::Addresses(|s, v| s.node.join = v),
     },
     Setting {
+        name: "cluster_name",
+        value_name: "NAME",
+        help: "Name of the cluster, such as shop-staging; nodes and clients that give different \
+               names refuse each other",
+        default: "none",
+        scope: SettingScope::Both,
+        apply: Apply::Text(|s, v| s.credentials.cluster_name = Some(v)),
+    },
+    Setting {
         name: "bootstrap",
         value_name: "BOOL",
         help: "Bootstrap a new cluster if none of the join addresses belongs to one",

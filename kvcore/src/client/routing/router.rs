@@ -4,6 +4,7 @@
 //! a wrong result. The table is refreshed after a failure, when a response carries a newer
 //! epoch, when a link is lost, and periodically.
 
+mod connect;
 mod hosted;
 mod seed;
 
@@ -28,10 +29,6 @@ use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
 
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
-/// How long connecting waits for the other endpoints after the first reply, to compare their clusters.
-const DISCOVERY_WAIT: Duration = Duration::from_secs(1);
-/// That wait once a majority of the endpoints agrees.
-const DISCOVERY_MAJORITY_WAIT: Duration = Duration::from_millis(100);
 /// The interval of periodic membership refreshes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Calls fail with `WrongCluster` once only another cluster has responded for this long.
@@ -94,36 +91,6 @@ impl Router {
             refreshing: AtomicBool::new(false),
             round_robin: AtomicUsize::new(0),
         }))
-    }
-
-    /// Finds the cluster through any of the endpoints.
-    ///
-    /// # Errors
-    /// `Unavailable` if none answers in time, with the last reason; `WrongCluster` if they belong to different clusters.
-    pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
-        let router = Router::new(pool, endpoints);
-        let found = crate::client::retry::run(timeout, 0, |remaining| {
-            let router = router.clone();
-            async move { router.discover(remaining).await }
-        });
-        found.await.map_err(|error| {
-            let kind = match error.kind() {
-                Kind::Timeout => Kind::Unavailable,
-                Kind::WrongCluster | Kind::Unauthenticated | Kind::PermissionDenied => {
-                    return error;
-                }
-                kind => kind,
-            };
-            Error::new(
-                kind,
-                "cannot connect; check the addresses and that the nodes are running and healthy",
-            )
-            .with("endpoints", router.0.endpoints.read().join(","))
-            .because(error)
-        })?;
-        let pool = &router.0.pool;
-        pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
-        Ok(router)
     }
 
     /// Replaces the endpoints with the new address of a node that has restarted.
@@ -369,42 +336,6 @@ impl Router {
         let first = foreign.take().filter(ForeignCluster::is_recent).map_or(now, |seen| seen.first);
         *foreign = replaced.then(|| ForeignCluster { first, last: now, refusal: last.duplicate() });
         Err(last)
-    }
-
-    /// Fetches the initial routes, and checks that all responding endpoints belong to one cluster.
-    async fn discover(&self, timeout: Duration) -> Result<()> {
-        let (endpoints, sent_at) = (self.0.endpoints.read().clone(), Instant::now());
-        let request =
-            |endpoint: &String| self.request_routes(self.0.pool.address_peer(endpoint), timeout);
-        let mut responses: FuturesUnordered<_> = endpoints.iter().map(request).collect();
-        let mut found = Err(Error::new(Kind::Unavailable, "no node address is known"));
-        // Until one endpoint has answered, the calls' own timeouts end the wait.
-        let (mut deadline, mut agreeing) = (Instant::now() + timeout + DISCOVERY_WAIT, 0);
-        while let Ok(Some(response)) = tokio::time::timeout_at(deadline, responses.next()).await {
-            agreeing += usize::from(response.is_ok());
-            match response.and_then(|reply| self.apply_routes(reply.try_into()?, sent_at)) {
-                Err(error) if error.kind() == Kind::WrongCluster => {
-                    return Err(Error::new(
-                        Kind::WrongCluster,
-                        "the endpoints belong to different clusters; list those of one",
-                    )
-                    .with("endpoints", endpoints.join(","))
-                    .because(error));
-                }
-                // A denial is more informative than an endpoint that is down.
-                Err(_) if found.as_ref().is_err_and(|error| error.kind().is_denial()) => {}
-                applied => found = found.or(applied),
-            }
-            if found.is_ok() {
-                let wait = if agreeing * 2 > endpoints.len() {
-                    DISCOVERY_MAJORITY_WAIT
-                } else {
-                    DISCOVERY_WAIT
-                };
-                deadline = deadline.min(Instant::now() + wait.min(timeout / 2));
-            }
-        }
-        found
     }
 
     fn apply_routes(&self, routes: message::Routes, sent_at: Instant) -> Result<()> {

@@ -22,6 +22,8 @@ use itertools::Itertools;
 use tokio::time::Instant;
 
 use super::discovery::{Contact, Discovery};
+use super::other_services;
+use super::waiting::Waiting;
 use crate::metadata::{Change, Metadata, NewMember};
 use crate::node::context::ClusterView;
 use crate::node::storage::identity::ClusterMembership;
@@ -38,8 +40,6 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause between probe rounds.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often the reason for waiting is logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node that is looking for its cluster.
 pub(crate) struct Joiner<'a> {
@@ -48,6 +48,7 @@ pub(crate) struct Joiner<'a> {
     pub(crate) config: &'a NodeOptions,
     pub(crate) pool: &'a Pool,
     pub(crate) env: &'a Environment,
+    pub(crate) waiting: &'a Waiting,
 }
 
 impl Joiner<'_> {
@@ -61,11 +62,11 @@ impl Joiner<'_> {
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
         let mut cluster_seen = former.is_some();
         let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
-        let (mut discovery, mut report) =
-            (Discovery::new(self.pool, config), Instant::now() + LOG_INTERVAL);
+        let mut discovery = self.discovery();
         loop {
             self.pool.set_bootstrapping(flag);
-            let contacts = discovery.probe().await;
+            let mut contacts = discovery.probe().await;
+            let obstacle = other_services::exclude(&mut contacts, self.node, self.pool, config);
             self.pool.set_discovered(&self.nodes(&contacts), unanswered(&contacts));
             let members: Vec<_> = contacts
                 .iter()
@@ -76,13 +77,25 @@ impl Joiner<'_> {
                 responses(&contacts).filter(|other| other.bootstrapping && other.node != self.node);
             let rival = flags.map(|other| other.node).min();
             let flagged = std::mem::take(&mut flag);
+            let tried = cluster_seen;
             cluster_seen |= !members.is_empty();
-            let blocker = if cluster_seen {
-                match self.join(&members).await {
+            // Whether a refusal may come from a stale record or a reused address, so that waiting can help.
+            let mut may_pass = false;
+            let blocker = if let Some(error) = obstacle.filter(|_| members.is_empty()) {
+                may_pass = config.join.iter().any(|entry| is_dns_name(entry))
+                    || contacts
+                        .iter()
+                        .any(|it| !it.probe.as_ref().is_ok_and(|it| it.node == self.node));
+                error
+            } else if cluster_seen {
+                match self.join(&members, tried).await {
                     Ok(membership) => return Ok(membership),
                     Err(error) => error,
                 }
             } else if let Err(error) = self.check_bootstrap(&contacts) {
+                may_pass = error.kind().is_denial()
+                    && config.cluster_name.is_some()
+                    && contacts.iter().any(|it| it.shares_name);
                 error
             } else if flagged && rival.is_none() {
                 return Ok(ClusterMembership {
@@ -95,29 +108,32 @@ impl Joiner<'_> {
                 flag = rival.is_none_or(|rival| self.node < rival);
                 Error::new(Kind::Unavailable, "another node is creating the cluster")
             };
-            if is_permanent(blocker.kind()) {
+            if is_permanent(blocker.kind()) && !may_pass {
                 return Err(blocker);
             }
             if Instant::now() + PAUSE >= deadline {
-                return Err(Error::new(Kind::Unavailable, "timed out joining a cluster; check the join addresses and that those nodes are running")
+                let kind = if may_pass { blocker.kind() } else { Kind::Unavailable };
+                let message = "timed out joining a cluster; check the join addresses and that those nodes are running";
+                return Err(Error::new(kind, message)
                     .with("join", config.join.join(","))
                     .with("start_timeout_ms", config.start_timeout.as_millis())
                     .because(blocker));
             }
-            if Instant::now() >= report {
-                report = Instant::now() + LOG_INTERVAL;
-                tracing::warn!(reason = %blocker, "waiting for other nodes");
-            }
+            self.waiting.set(format_args!("other nodes: {blocker}"));
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    /// For an existing member: checks that no join address belongs to another cluster. Ignores unreachable ones.
+    /// For an existing member: checks that no join address belongs to another cluster. Ignores unreachable ones,
+    /// and those of other services.
     ///
     /// # Errors
     /// `WrongCluster`.
     pub(crate) async fn check_cluster_id(&self, ours: ClusterId) -> Result<()> {
-        for Contact { address, probe, .. } in Discovery::new(self.pool, self.config).probe().await {
+        let mut contacts = self.discovery().probe().await;
+        other_services::check_own_name(self.pool, responses(&contacts))?;
+        other_services::exclude(&mut contacts, self.node, self.pool, self.config);
+        for Contact { address, probe, .. } in contacts {
             match probe {
                 Ok(Probed { cluster: Some(theirs), .. })
                     if theirs != ours && self.config.former.is_none() =>
@@ -137,6 +153,12 @@ impl Joiner<'_> {
         Ok(())
     }
 
+    fn discovery(&self) -> Discovery<'_> {
+        let join = self.config.join.join(",");
+        self.waiting.set(format_args!("DNS and the other nodes to answer join=`{join}`"));
+        Discovery::new(self.pool, self.config)
+    }
+
     /// The nodes that have answered, and this one.
     fn nodes(&self, contacts: &[Contact]) -> BTreeSet<NodeId> {
         responses(contacts).map(|probe| probe.node).chain([self.node]).collect()
@@ -150,18 +172,26 @@ impl Joiner<'_> {
         if let Some(denial) = errors().find(|error| error.kind().is_denial()) {
             return Err(denial.duplicate());
         }
+        // So may the nodes behind a name that has yet to be resolved.
+        if let Some(pending) = errors().find(|error| error.is_slow_lookup()) {
+            return Err(pending.duplicate());
+        }
         if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
             return Ok(());
         }
         if let Some(cause) = errors().next() {
             let Some(expected) = config.bootstrap_expect else { return Err(cause.duplicate()) };
-            return Err(Error::new(
-                cause.kind(),
-                "bootstrap needs every node in join; start the missing ones",
-            )
-            .with("bootstrap_expect", expected)
-            .with("missing", unanswered(contacts).join(","))
-            .because(cause.duplicate()));
+            // A refused connection is no exception: a member that has crashed, and will restart with the data, looks the same.
+            let missing = contacts.iter().filter(|it| it.probe.is_err());
+            let mut missing = missing.map(|it| match it.ip {
+                Some(ip) => format!("{} ({ip})", it.address),
+                None => it.address.clone(),
+            });
+            let message = "bootstrap needs every node in join, because one that is down may hold data; start the missing ones, or if they hold none, delete those instances or remove their addresses";
+            return Err(Error::new(cause.kind(), message)
+                .with("bootstrap_expect", expected)
+                .with("missing", missing.join(","))
+                .because(cause.duplicate()));
         }
         let mut awaited = responses(contacts).flat_map(|it| &it.unanswered);
         if config.bootstrap_expect.is_some()
@@ -207,8 +237,12 @@ impl Joiner<'_> {
         }
     }
 
-    /// Tries to join through each member in turn.
-    async fn join(&self, members: &[(&String, ClusterId)]) -> Result<ClusterMembership> {
+    /// Tries to join through each member in turn. If it has `tried` before, that failure remains the reason for waiting.
+    async fn join(
+        &self,
+        members: &[(&String, ClusterId)],
+        tried: bool,
+    ) -> Result<ClusterMembership> {
         if let Some([(one, _), (other, _)]) =
             members.array_windows().find(|[one, other]| one.1 != other.1)
         {
@@ -219,8 +253,13 @@ impl Joiner<'_> {
             .with("address", one)
             .with("other", other));
         }
-        let mut last = Error::new(Kind::Unavailable, "no join address belongs to a cluster");
+        let cause = "no join address belongs to a cluster; start its members";
+        let mut last =
+            Error::new(Kind::Unavailable, cause).with("join", self.config.join.join(","));
         for (address, _) in members {
+            if !tried {
+                self.waiting.set(format_args!("the cluster to admit this node, which needs a quorum of its members address=`{address}`"));
+            }
             match self.request_join(address).await {
                 Ok(membership) => return Ok(membership),
                 Err(error) if is_permanent(error.kind()) => {

@@ -73,6 +73,8 @@ pub(super) async fn listen(
         env.clone(),
         security,
     );
+    pool.set_cluster_name(config.cluster_name.clone());
+    pool.set_joins(!config.join.is_empty());
     if config.data_dir.is_some() {
         pool.incarnations().await_log();
     }

@@ -12,8 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use itertools::Itertools;
 use tokio::time::Instant;
 
+use super::waiting::{Waiting, warn};
 use super::{removal, settings};
 use crate::node::admin::availability::{leaderless, under_replicated, unplaced_replicas};
 use crate::node::context::{ClusterView, Core, Departed, Disk};
@@ -84,10 +86,8 @@ impl Readiness {
             let paused = self.cluster.state().tuning.paused
                 && under_replicated(&self.cluster.state()).next().is_some();
             if paused || Instant::now() >= deadline {
-                tracing::warn!(
-                    paused,
-                    "the node has started but is not ready; run `distkv health --wait` before stopping any node"
-                );
+                let message = "the node has started but is not ready; run `distkv health --wait` before stopping any node";
+                warn(format!("{message} paused={paused}")).await;
                 break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -205,8 +205,29 @@ impl Readiness {
     }
 }
 
+/// What a node without leaders waits for.
+pub(super) fn awaited_members(cluster: &ClusterView) -> String {
+    let (state, reachable) = (cluster.state(), cluster.reachable());
+    if !state.members.contains_key(&cluster.node) {
+        return format!(
+            "the cluster metadata; the members must be able to reach this node address=`{}`",
+            cluster.address
+        );
+    }
+    let missing = state.members.values().filter(|it| !reachable.contains(&it.node));
+    match missing.map(|it| &it.address).join(",").as_str() {
+        "" => "its replicas to open and elect leaders".into(),
+        missing => format!("a quorum; start the other members missing=`{missing}`"),
+    }
+}
+
 /// Waits until the node can serve.
-pub(crate) async fn started(core: &Core, resumed: bool, deadline: Instant) -> Result<()> {
+pub(crate) async fn started(
+    core: &Core,
+    resumed: bool,
+    waiting: &Waiting,
+    deadline: Instant,
+) -> Result<()> {
     let Core { cluster, host, disk, departed, options, .. } = core;
     let grace = Instant::now() + GRACE;
     loop {
@@ -233,10 +254,18 @@ pub(crate) async fn started(core: &Core, resumed: bool, deadline: Instant) -> Re
             let led = cluster.metadata.group().has_working_leader()
                 && replicas.iter().all(|replica| replica.group().has_working_leader());
             if led || (resumed && Instant::now() >= grace) {
+                if !led && state.members.len() > 1 {
+                    warn(format!(
+                        "the node has started, but is waiting for {}",
+                        awaited_members(cluster)
+                    ))
+                    .await;
+                }
                 settings::report_deferred(cluster, options);
                 return Ok(());
             }
         }
+        waiting.set(awaited_members(cluster));
         if Instant::now() >= deadline {
             return Err(Error::new(Kind::Unavailable, "timed out starting the node; check that a quorum of members is running and reachable")
                 .with("member", member)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::bootstrap::Joiner;
+use super::waiting::Waiting;
 use crate::node::context::ClusterView;
 use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::Identity;
@@ -107,6 +108,7 @@ impl Rebuild {
         directory: Arc<Directory>,
         mut config: NodeOptions,
         env: &Environment,
+        waiting: &Waiting,
         deadline: Instant,
     ) -> Result<NodeOptions> {
         let cause = match &self.cause {
@@ -124,15 +126,19 @@ impl Rebuild {
         let identity = Identity::new(env);
         let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
         let pool = Pool::with_security(client, None, &config.limits, env.clone(), self.security);
+        pool.set_cluster_name(config.cluster_name.clone());
         let joiner = Joiner {
             node: identity.node,
             address: &self.address,
             config: &config,
             pool: &pool,
             env,
+            waiting,
         };
         let joined = match self.cause {
             Cause::Corrupt(_) => {
+                let join = config.join.join(",");
+                waiting.set(format_args!("a member to rebuild this node from join=`{join}`"));
                 check_address(&pool, &config.join, (self.node, &self.address), deadline).await
             }
             _ => Ok(()),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::identity::Identity;
-use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig};
+use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig, cluster_name};
 use crate::types::os::{machine_id, replace_file};
 use crate::types::{Error, Result};
 
@@ -35,6 +35,7 @@ struct Record {
     weight: f64,
     ephemeral: bool,
     drain_timeout: Option<Duration>,
+    cluster_name: Option<String>,
 }
 
 /// A hash of the machine's id and the inode. The device number may change in a reboot.
@@ -62,6 +63,7 @@ pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
         weight: options.weight,
         ephemeral: options.ephemeral,
         drain_timeout: options.drain_timeout,
+        cluster_name: options.cluster_name.clone(),
     };
     if load(dir).as_ref() != Some(&record) {
         replace_file(
@@ -83,7 +85,7 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
 /// Adds the recorded settings to options that have no network settings.
 ///
 /// # Errors
-/// `InvalidArgument` for a copy of a member's directory; as [`Identity::load`].
+/// `InvalidArgument` for a copy of a member's directory; `WrongCluster` if it records another name; as [`Identity::load`].
 pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOptions> {
     let dir = options.data_dir.clone().filter(|_| !options.has_network_settings());
     let Some((record, dir)) = dir.and_then(|dir| Some((load(&dir)?, dir))) else {
@@ -99,6 +101,9 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
                      to move the member here, set listen; to read the copy, use `distkv salvage`";
         return Err(Error::invalid_argument(cause).with("data_dir", dir.display()));
     }
+    cluster_name::check(options.cluster_name.as_deref(), record.cluster_name.as_deref())
+        .map_err(|error| error.with("data_dir", dir.display()))?;
+    options.cluster_name = options.cluster_name.or(record.cluster_name);
     if !options.tls.is_enabled() && !options.allow_plaintext {
         (options.tls, options.allow_plaintext) = (record.tls, record.allow_plaintext);
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use std::vec;
 
 use futures::FutureExt;
@@ -15,13 +16,29 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tonic::codegen::Service;
 
+use crate::types::{Error, Kind};
+
+/// How long a caller waits for a lookup, if the name's previous result is known.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+/// At this many names, the previous results are discarded.
+const MAX_NAMES: usize = 1024;
+
+/// The host of a `host:port`.
+pub(in crate::rpc) fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
 type LookupResult = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
 /// Runs the system resolver on a dedicated thread per name; concurrent lookups of a name share it. A lookup can take
 /// 30 s and cannot be interrupted, so on one of the runtime's threads it would block shutdown.
+///
+/// Each use starts a lookup. If that is slow, the caller gets the previous result, and the next caller the new one. So
+/// lookups that outlast every timeout delay only the first use of a name.
 #[derive(Clone, Default)]
 pub(in crate::rpc) struct Resolver {
     in_flight: Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<LookupResult>>>>>,
+    previous: Arc<Mutex<HashMap<String, LookupResult>>>,
     /// How often each name with several addresses was dialed. Each dial begins with the next address.
     dials: Arc<Mutex<HashMap<String, usize>>>,
     /// The answer for every name, if set.
@@ -43,6 +60,28 @@ impl Resolver {
         self.clone().look_up(host.to_owned(), system).await.map(Iterator::collect)
     }
 
+    /// Whether the first lookup of the host of a `host:port` is still running.
+    pub(in crate::rpc) fn is_pending(&self, address: &str) -> bool {
+        let running = self.in_flight.lock().contains_key(host(address));
+        running && !self.previous.lock().contains_key(host(address))
+    }
+
+    /// The error for a dial that has timed out.
+    pub(in crate::rpc) fn timed_out(&self, address: &str) -> Error {
+        match self.is_pending(address) {
+            true => Error::slow_lookup(),
+            false => Error::new(Kind::Unavailable, "timed out waiting for the peer"),
+        }
+    }
+
+    fn remember(&self, name: &str, found: &LookupResult) {
+        let mut previous = self.previous.lock();
+        if previous.len() >= MAX_NAMES {
+            previous.clear();
+        }
+        previous.insert(name.to_owned(), found.clone());
+    }
+
     async fn look_up(
         self,
         name: String,
@@ -55,6 +94,7 @@ impl Resolver {
                 let (resolver, name) = (self.clone(), name.clone());
                 let look_up = move || {
                     let found = system(&name).map_err(Arc::new);
+                    resolver.remember(&name, &found);
                     resolver.in_flight.lock().remove(&name);
                     // The receivers are gone if the dial timed out.
                     drop(sender.send(found));
@@ -63,7 +103,14 @@ impl Resolver {
                 free.insert(found.shared()).clone()
             }
         };
-        let Ok(found) = found.await else {
+        let previous = self.previous.lock().get(&name).cloned();
+        let found = match previous {
+            Some(previous) => {
+                tokio::time::timeout(REFRESH_TIMEOUT, found).await.unwrap_or(Ok(previous))
+            }
+            None => found.await,
+        };
+        let Ok(found) = found else {
             self.in_flight.lock().remove(&name);
             return Err(io::Error::other("the DNS lookup panicked"));
         };

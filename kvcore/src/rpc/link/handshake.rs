@@ -45,6 +45,10 @@ pub struct Probed {
     pub discovered: BTreeSet<NodeId>,
     /// While it has no cluster, its join addresses that do not answer.
     pub unanswered: Vec<String>,
+    /// Its `cluster_name`, or that of the nodes that it is linked to.
+    pub cluster_name: Option<String>,
+    /// The count of those nodes and itself; 0 if it is alone and has no `join`. Versions before 0.4.0 do not say.
+    pub cluster_size: Option<u32>,
 }
 
 impl Identity {

@@ -60,7 +60,8 @@ impl Inner {
                     }
                 });
             let answer = match &admitted {
-                Ok((caller, _)) => inner.hello(caller.bulk),
+                Ok(_) if probe => frame::Body::Hello(inner.answer_probe()),
+                Ok((caller, ..)) => frame::Body::Hello(inner.hello(caller.bulk)),
                 Err(error) => frame::Body::Failure(convert::failure(error)),
             };
             drop(inner);

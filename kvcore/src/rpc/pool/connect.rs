@@ -7,10 +7,12 @@ use futures::{SinkExt, StreamExt, TryStreamExt};
 use super::incarnations::Rejection;
 use super::slots::Target;
 use super::{Admitted, DIAL_TIMEOUT, Inner};
-use crate::rpc::grpc::{self, Incoming, Outgoing};
+use crate::rpc::grpc::{self, Incoming, Outgoing, Resolver};
 use crate::rpc::handler::Origin;
 use crate::rpc::link::send_queue::PacketStream;
 use crate::rpc::link::{self, CloseOnDrop, CloseReason, Link, handshake};
+use crate::rpc::message::frame;
+use crate::types::config::is_dns_name;
 use crate::types::{Error, Kind, Result};
 
 pub(super) async fn dial(
@@ -21,11 +23,7 @@ pub(super) async fn dial(
 ) {
     let link = Arc::clone(&close_on_drop.0);
     let established = tokio::select! {
-        established = tokio::time::timeout(DIAL_TIMEOUT, establish(&pool, &link, &target, &address)) => {
-            established.unwrap_or_else(|_| {
-                Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"))
-            })
-        }
+        established = establish_any(&pool, &link, &target, &address) => established,
         reason = link.ended() => Err(reason.error()),
     };
     if let (Target::Node(node), Some(pool)) = (&target, pool.upgrade()) {
@@ -64,15 +62,47 @@ fn denial_to_unavailable(pool: &Weak<Inner>, error: Error) -> Error {
     error.into_kind(Kind::Unavailable)
 }
 
-async fn establish(
+/// If one address of a name refuses this process, tries each: a stale record may lead to another service.
+async fn establish_any(
     pool: &Weak<Inner>,
     link: &Link,
     target: &Target,
     address: &str,
 ) -> Result<(Admitted, Incoming, Outgoing)> {
+    let resolver = pool.upgrade().ok_or_else(|| CloseReason::closed().error())?.resolver.clone();
+    let attempt = |resolver: Resolver| async move {
+        let established = establish(pool, resolver.clone(), link, target, address);
+        let established = tokio::time::timeout(DIAL_TIMEOUT, established).await;
+        established.unwrap_or_else(|_| Err(resolver.timed_out(address)))
+    };
+    let refusal = match attempt(resolver.clone()).await {
+        Err(error)
+            if is_dns_name(address)
+                && (error.kind() == Kind::WrongCluster || error.kind().is_denial()) =>
+        {
+            error
+        }
+        established => return established,
+    };
+    let found = tokio::time::timeout(DIAL_TIMEOUT, resolver.resolve(grpc::host(address))).await;
+    let several = found.ok().and_then(|found| found.ok()).filter(|found| found.len() > 1);
+    for next in several.unwrap_or_default() {
+        if let Ok(established) = attempt(Resolver::fixed(next.ip())).await {
+            return Ok(established);
+        }
+    }
+    Err(refusal)
+}
+
+async fn establish(
+    pool: &Weak<Inner>,
+    resolver: Resolver,
+    link: &Link,
+    target: &Target,
+    address: &str,
+) -> Result<(Admitted, Incoming, Outgoing)> {
     let upgrade = || pool.upgrade().ok_or_else(|| CloseReason::closed().error());
-    let (resolver, window, transport) =
-        upgrade().map(|pool| (pool.resolver.clone(), pool.window, pool.transport.clone()))?;
+    let (window, transport) = upgrade().map(|pool| (pool.window, pool.transport.clone()))?;
     let dialed =
         grpc::client::dial(address, resolver, window, link.activity().clone(), &transport.security)
             .await;
@@ -82,9 +112,9 @@ async fn establish(
         _ => denial_to_unavailable(pool, error.with("address", address)),
     })?;
     let ours = upgrade()?.hello(matches!(target, Target::Bulk(_)));
-    handshake::send(&mut outgoing, ours).await?;
+    handshake::send(&mut outgoing, frame::Body::Hello(ours)).await?;
     let theirs = handshake::receive(&mut incoming).await?;
-    let (caller, sequences) = upgrade()?
+    let (caller, sequences, name) = upgrade()?
         .admit(theirs, Origin { principal, ..Origin::default() })
         .map_err(rejection_to_unavailable)?;
     match target {
@@ -93,14 +123,14 @@ async fn establish(
                 .with("expected", node)
                 .with("found", caller.node.map_or_else(|| "a client".into(), |id| id.to_string())))
         }
-        _ => Ok(((caller, sequences), incoming, outgoing)),
+        _ => Ok(((caller, sequences, name), incoming, outgoing)),
     }
 }
 
 pub(super) async fn run_link(
     pool: &Weak<Inner>,
     close_on_drop: CloseOnDrop,
-    (caller, sequences): Admitted,
+    (caller, sequences, _name): Admitted,
     dialed: Option<Target>,
     incoming: Incoming,
     outgoing: Outgoing,

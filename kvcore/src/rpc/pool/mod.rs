@@ -2,11 +2,13 @@
 //!
 //! - `peer` is the handle for calling one process.
 //! - `slots` maps each peer to its link and connection state.
+//! - `naming` compares cluster names.
 //! - `incarnations` detects rolled-back data directories and duplicate node ids.
 
 mod accept;
 mod connect;
 pub(super) mod incarnations;
+mod naming;
 pub(super) mod peer;
 mod probe;
 pub(super) mod slots;
@@ -26,6 +28,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::incarnations::{Incarnations, Sequences};
+use self::naming::{AdoptedName, Naming};
 use self::peer::Peer;
 use self::slots::{Route, Slots, Target};
 use super::accepted::Accepted;
@@ -37,7 +40,7 @@ use super::link::activity::Activity;
 use super::link::handshake::Identity;
 use super::link::inbound::{Budgets, Dispatcher};
 use super::link::{CloseOnDrop, CloseReason, Link};
-use super::message::{Hello, frame};
+use super::message::Hello;
 use crate::types::{ClusterId, Environment, Error, Kind, Limits, NodeId, Result, os};
 
 /// Covers the name lookup, the connection and the handshake.
@@ -56,12 +59,15 @@ const QUEUE_BYTES: usize = 64 * 1024 * 1024;
 pub struct Pool(Arc<Inner>);
 
 /// The other side of a link whose handshake succeeded.
-type Admitted = (Caller, Sequences);
+type Admitted = (Caller, Sequences, AdoptedName);
 
 pub(super) struct Inner {
     this: Weak<Inner>,
     identity: Mutex<Identity>,
     incarnations: Incarnations,
+    naming: Mutex<Naming>,
+    /// Whether this is a node with `join` addresses.
+    joins: AtomicBool,
     bootstrapping: AtomicBool,
     /// The nodes that a search for a cluster has found, and the addresses that did not answer.
     discovered: Mutex<(Vec<u64>, Vec<String>)>,
@@ -112,6 +118,8 @@ impl Pool {
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
+            naming: Mutex::default(),
+            joins: AtomicBool::new(false),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
             time: ClusterTime::new(env.clock.clone()),
@@ -333,6 +341,9 @@ impl Inner {
     /// Validates a handshake. A client without a cluster adopts the peer's.
     fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
         let mut identity = self.identity.lock();
+        // The name comes first, because a client passes over another name but not over another cluster id.
+        let mut naming = self.naming.lock();
+        naming.check(&hello)?;
         let caller = identity.admit(hello.clone(), self.env.clock.wall_ms())?;
         // A client's link is never checked again, so the node must already have its cluster. Both sides enforce
         // that, because the other may be an older version.
@@ -348,10 +359,12 @@ impl Inner {
         if identity.node.is_none() && identity.cluster.is_none() {
             identity.cluster = caller.cluster;
         }
-        Ok((Caller { origin, ..caller }, self.incarnations.admit(&hello)?))
+        let sequences = self.incarnations.admit(&hello)?;
+        let name = identity.node.and(caller.node).and_then(|_| naming.adopt(hello.cluster_name));
+        Ok((Caller { origin, ..caller }, sequences, name))
     }
 
-    fn hello(&self, bulk: bool) -> frame::Body {
+    fn hello(&self, bulk: bool) -> Hello {
         let mut hello = self.identity.lock().hello(bulk, self.env.clock.wall_ms());
         self.incarnations.fill_handshake(&mut hello);
         if hello.node == 0 {
@@ -361,7 +374,8 @@ impl Inner {
             (hello.discovered, hello.unanswered) = self.discovered.lock().clone();
         }
         hello.bootstrapping = self.bootstrapping.load(Ordering::SeqCst);
-        frame::Body::Hello(hello)
+        hello.cluster_name = self.naming.lock().given.clone().unwrap_or_default();
+        hello
     }
 
     /// Logs a failed handshake that an operator must know about.

@@ -4,14 +4,32 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 
-use super::{DIAL_TIMEOUT, Pool};
+use super::naming::name_in;
+use super::{DIAL_TIMEOUT, Inner, Pool};
 use crate::rpc::grpc::{self, Resolver};
 use crate::rpc::link::activity::Activity;
 use crate::rpc::link::handshake::{self, Identity, Probed};
 use crate::rpc::message::{Hello, frame};
+use crate::types::config::cluster_name;
 use crate::types::{Error, Kind, NodeId, Result};
 
+impl Inner {
+    pub(super) fn answer_probe(&self) -> Hello {
+        let size = match self.linked.borrow().len() {
+            0 if !self.joins.load(Ordering::Relaxed) => 0,
+            others => others + 1,
+        };
+        let cluster_name = self.naming.lock().current().unwrap_or_default();
+        Hello { cluster_name, cluster_size: size.try_into().ok(), ..self.hello(false) }
+    }
+}
+
 impl Pool {
+    /// Records whether the node has `join` addresses, for [`Probed::cluster_size`].
+    pub(crate) fn set_joins(&self, joins: bool) {
+        self.0.joins.store(joins, Ordering::Relaxed);
+    }
+
     /// Sets [`Probed::bootstrapping`] in the responses to probes.
     pub fn set_bootstrapping(&self, bootstrapping: bool) {
         self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
@@ -25,37 +43,58 @@ impl Pool {
     /// Looks up the host of a `host:port`.
     ///
     /// # Errors
-    /// `Unavailable` if it has no address, or the lookup takes more than 3 s.
+    /// `Unavailable` if it has no address, or its first lookup takes more than 3 s. A later call then gets that answer.
     pub(crate) async fn resolve(&self, address: &str) -> Result<BTreeSet<IpAddr>> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let found = tokio::time::timeout(DIAL_TIMEOUT, self.0.resolver.resolve(host)).await;
-        match found.unwrap_or_else(|timed_out| Err(timed_out.into())) {
-            Ok(found) => Ok(found.iter().map(SocketAddr::ip).collect()),
-            Err(cause) => Err(Error::new(Kind::Unavailable, format!("could not connect: {cause}"))
-                .with("address", address)),
-        }
+        let lookup = self.0.resolver.resolve(grpc::host(address));
+        let error = match tokio::time::timeout(DIAL_TIMEOUT, lookup).await {
+            Ok(Ok(found)) => return Ok(found.iter().map(SocketAddr::ip).collect()),
+            Ok(Err(cause)) => Error::new(Kind::Unavailable, format!("could not connect: {cause}")),
+            Err(_) => Error::slow_lookup(),
+        };
+        Err(error.with("address", address))
+    }
+
+    /// Whether the first lookup of the host of a `host:port` is still running.
+    pub(crate) fn awaits_lookup(&self, address: &str) -> bool {
+        self.0.resolver.is_pending(address)
     }
 
     /// Probes one address of a name. The node's certificate may be for either.
     pub(crate) async fn probe_at(&self, address: &str, ip: IpAddr) -> Result<Probed> {
-        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        match (self.probe_with(address, Resolver::fixed(ip)).await, port) {
-            (Err(error), Some(port)) if error.kind().is_denial() => {
-                self.probe(&SocketAddr::new(ip, port).to_string()).await
-            }
-            (probed, _) => probed.map_err(|error| error.with("ip", ip)),
-        }
+        let probed = self.identify(address, Some(ip)).await?;
+        self.check_name(&probed).map(|()| probed)
     }
 
     /// Identifies the node at an address. Uses a new connection, so the result is never stale.
     ///
     /// # Errors
-    /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol.
+    /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol; `WrongCluster` for another
+    /// cluster name.
     pub async fn probe(&self, address: &str) -> Result<Probed> {
-        self.probe_with(address, self.0.resolver.clone()).await
+        let probed = self.identify(address, None).await?;
+        self.check_name(&probed).map(|()| probed)
+    }
+
+    /// Fails with `WrongCluster` if the node has another cluster name than this process.
+    pub(crate) fn check_name(&self, probed: &Probed) -> Result<()> {
+        cluster_name::check(self.cluster_name().as_deref(), probed.cluster_name.as_deref())
+            .map_err(|error| error.with("address", &probed.address))
+    }
+
+    /// Probes a node, whatever its cluster name. `ip` selects one address of a name.
+    pub(crate) async fn identify(&self, address: &str, ip: Option<IpAddr>) -> Result<Probed> {
+        let Some(ip) = ip else { return self.probe_with(address, self.0.resolver.clone()).await };
+        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        match (self.probe_with(address, Resolver::fixed(ip)).await, port) {
+            (Err(error), Some(port)) if error.kind().is_denial() => {
+                self.probe_with(&SocketAddr::new(ip, port).to_string(), Resolver::fixed(ip)).await
+            }
+            (probed, _) => probed.map_err(|error| error.with("ip", ip)),
+        }
     }
 
     async fn probe_with(&self, address: &str, resolver: Resolver) -> Result<Probed> {
+        let timed_out = |_| Err(self.0.resolver.timed_out(address));
         let probe = async {
             let (window, security) = (self.0.window, self.security());
             let dial = grpc::client::dial(address, resolver, window, Activity::default(), security);
@@ -70,10 +109,11 @@ impl Pool {
                 bootstrapping,
                 discovered: theirs.discovered.iter().copied().map(NodeId).collect(),
                 unanswered: theirs.unanswered.clone(),
+                cluster_name: name_in(&theirs)?.map(str::to_owned),
+                cluster_size: theirs.cluster_size,
                 cluster: Identity::default().admit(theirs, 0)?.cluster,
             })
         };
-        let timed_out = |_| Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"));
         tokio::time::timeout(DIAL_TIMEOUT, probe)
             .await
             .unwrap_or_else(timed_out)

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::rpc::link::handshake;
+use crate::rpc::message::frame;
 
 #[tokio::test]
 async fn a_full_queue_is_overloaded() {

@@ -6,6 +6,7 @@
 //! - `node`: [`NodeConfig`], per node, which includes `storage` ([`StorageConfig`]) and `timers`.
 
 mod cluster;
+pub(crate) mod cluster_name;
 mod node;
 mod options;
 mod scaling;

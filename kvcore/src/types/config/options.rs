@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::cluster::{ClusterConfig, out_of_range};
+use super::cluster_name;
 use super::node::{DEFAULT_LISTEN, NodeConfig, is_dns_name, listen_address};
 use super::security::TlsConfig;
 use crate::types::error::{Error, Result};
@@ -53,6 +54,9 @@ pub struct NodeOptions {
     /// Answer [lease](crate::types::Consistency::Lease) reads from this node's replicas, also as a follower. While it has
     /// such reads, writes wait for this node, and for up to a second if it fails. Default: false.
     pub local_reads: bool,
+    /// Refuse nodes and clients that give another name. It has 1 to 63 ASCII letters, digits, `-`, `_` and `.`, and begins
+    /// with a letter or digit. Default: none.
+    pub cluster_name: Option<String>,
     /// Whether `listen` was set by name, even to its default.
     pub(crate) listen_chosen: bool,
     /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.
@@ -105,6 +109,7 @@ impl NodeOptions {
     /// `InvalidArgument` naming the field and its value.
     pub fn validate(&self) -> Result<()> {
         self.config.validate()?;
+        self.cluster_name.as_deref().map_or(Ok(()), cluster_name::validate)?;
         self.http_listen
             .as_deref()
             .map(|address| listen_address("http_listen", address))

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use super::cluster_name;
 use crate::types::error::{Error, Result};
 
 /// The PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
@@ -59,10 +60,13 @@ pub struct Credentials {
     pub tls: TlsConfig,
     /// A user's token. It takes precedence over the certificate's identity.
     pub token: Option<String>,
+    /// Refuse nodes that have another [`cluster_name`](super::NodeOptions::cluster_name).
+    pub cluster_name: Option<String>,
 }
 
 impl Credentials {
     pub(crate) fn validate(&self) -> Result<()> {
+        self.cluster_name.as_deref().map_or(Ok(()), cluster_name::validate)?;
         let Some(token) = &self.token else { return Ok(()) };
         if !self.tls.is_enabled() {
             return Err(Error::invalid_argument(
@@ -82,6 +86,9 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("tls", &self.tls).finish_non_exhaustive()
+        f.debug_struct("Credentials")
+            .field("tls", &self.tls)
+            .field("cluster_name", &self.cluster_name)
+            .finish_non_exhaustive()
     }
 }

@@ -1,0 +1,63 @@
+//! Tells the user what a start waits for, also in a program that has not set up logging.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::types::os::warn_of_usage;
+
+/// Just longer than a probe's timeout, so that the first report can name the addresses that are silent.
+const FIRST_REPORT: Duration = Duration::from_millis(3500);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// Bounds the wait for a blocked stderr.
+const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The current reason, which completes "waiting for". Clones share it.
+#[derive(Clone)]
+pub(crate) struct Waiting(Arc<Mutex<String>>);
+
+impl Waiting {
+    pub(crate) fn new(reason: impl Display) -> Waiting {
+        Waiting(Arc::new(Mutex::new(reason.to_string())))
+    }
+
+    pub(crate) fn set(&self, reason: impl Display) {
+        *self.0.lock() = reason.to_string();
+    }
+
+    /// Reports the reason at intervals until `work` ends.
+    pub(crate) fn during<T>(&self, work: impl Future<Output = T>) -> impl Future<Output = T> {
+        let mut work = Box::pin(work);
+        async move {
+            tokio::select! {
+                biased;
+                result = &mut work => result,
+                () = self.report() => work.await,
+            }
+        }
+    }
+
+    /// Ends if stderr is blocked, because each further report would occupy a thread.
+    async fn report(&self) {
+        tokio::time::sleep(FIRST_REPORT).await;
+        loop {
+            let message = format!("the start is waiting for {}", self.0.lock());
+            if !warn(message).await {
+                return;
+            }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+}
+
+/// Logs a warning, or prints it on a blocking thread. Returns whether that finished in time.
+pub(super) async fn warn(message: String) -> bool {
+    if tracing::dispatcher::has_been_set() {
+        warn_of_usage(&message);
+        return true;
+    }
+    let printed = tokio::task::spawn_blocking(move || warn_of_usage(&message));
+    tokio::time::timeout(PRINT_TIMEOUT, printed).await.is_ok()
+}

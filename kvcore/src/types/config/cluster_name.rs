@@ -1,0 +1,35 @@
+//! The syntax of `cluster_name`, and the error for two that differ.
+
+use crate::types::error::{Error, Kind, Result};
+
+const MAX_CHARS: usize = 63;
+const MISMATCH: &str = "the cluster names differ";
+
+/// Accepts only names that are safe as a component of a path or URL.
+pub(crate) fn validate(name: &str) -> Result<()> {
+    if name.len() <= MAX_CHARS
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+    {
+        return Ok(());
+    }
+    let cause = "invalid cluster_name; use 1 to 63 ASCII letters, digits, hyphens, underscores and dots, and begin with a letter or digit";
+    let shown = String::from_iter(name.escape_debug().take(2 * MAX_CHARS));
+    Err(Error::invalid_argument(cause).with("cluster_name", shown))
+}
+
+/// Fails with `WrongCluster` if both sides have a name and the two differ. Either side may get the message.
+pub(crate) fn check(one: Option<&str>, other: Option<&str>) -> Result<()> {
+    match one.zip(other).filter(|(one, other)| one != other) {
+        Some((one, other)) => {
+            let message = format!("{MISMATCH}; check cluster_name and the address");
+            Err(Error::new(Kind::WrongCluster, message).with("names", format!("{one}, {other}")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whether an error comes from [`check`], possibly in another process.
+pub(crate) fn is_mismatch(error: &Error) -> bool {
+    error.message().contains(MISMATCH)
+}
