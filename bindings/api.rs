@@ -20,7 +20,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "13"]
+#![c_api_version = "14"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -268,6 +268,16 @@ fn ring() -> Ring {}
 /// 8
 #[since = "1"]
 fn plan(with: Newcomers, without: NodeIds, options: Timeout) -> Plan {}
+
+/// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the node's drain timeout.
+/// Call it when the instance is told to stop. All calls keep working, and the node gets no data until it is closed. In a
+/// shared store, any process may call it. Idempotent. After a timeout or a cancellation, the drain continues.
+///
+/// `Kind::InvalidArgument` for a thin client, or if the node is not ephemeral; `Kind::Timeout`, with the reason, if data
+/// remains; `Kind::Unavailable` if it is the last member.
+#[since = "14"]
+#[rust = "by_hand"]
+fn drain() {}
 
 /// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once the request is
 /// committed; `ring()` shows progress. Idempotent.

@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 13
+#define DISTKV_API_VERSION 14
 
 /**
  * No error.
@@ -527,8 +527,8 @@ void distkv_options_free(distkv_options *options);
  * Sets a node or client option by name, replacing any earlier value. Since API version 2.
  *
  * @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
- *              client: the "tls_" settings with "tls_server_name", "token", or "timeout", which applies to
- *              opening it and becomes the default for its operations.
+ *              client: the "tls_" settings with "tls_server_name", "token", "cluster_name", or "timeout", which
+ *              applies to opening it and becomes the default for its operations.
  * @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
  *              separated by commas, a string or a path. It is copied. Ranges are validated on opening.
  * @return NULL, or DISTKV_INVALID_ARGUMENT for a malformed value or an unknown name; the message then lists
@@ -941,6 +941,24 @@ distkv_future *distkv_node_metrics_async(const distkv_node *node);
  */
 distkv_error *distkv_node_client(const distkv_node *node,
                                  distkv_client **client);
+
+/**
+ * Moves the replicas and the vote of an ephemeral node to other members, and blocks for up to "drain_timeout". Call
+ * it when the program is told to stop, but not in a signal handler. The node's clients keep working, and it gets no
+ * data until it is closed. Idempotent. Since API version 14.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT (it is not ephemeral), DISTKV_TIMEOUT (with the reason; the drain
+ * continues), DISTKV_UNAVAILABLE (it is the last member), DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+ * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_node_drain(const distkv_node *node);
+
+/**
+ * Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait. Since API version 14.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_node_drain_async(const distkv_node *node);
 
 /**
  * Decommissions the node, and blocks until its replicas have moved and it is no longer a member. Close and free
@@ -3400,6 +3418,26 @@ distkv_future *distkv_client_plan_json_async(const distkv_client *client,
                                              const char *with,
                                              const char *without,
                                              const distkv_options *options);
+
+/**
+ * Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the node's
+ * drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets no data
+ * until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a cancellation,
+ * the drain continues.
+ *
+ * DISTKV_INVALID_ARGUMENT for a thin client, or if the node is not ephemeral; DISTKV_TIMEOUT, with the reason,
+ * if data remains; DISTKV_UNAVAILABLE if it is the last member. Since API version 14.
+ *
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_drain(const distkv_client *client);
+
+/**
+ * Asynchronous form of distkv_client_drain, with the same arguments. Since API version 14.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_drain_async(const distkv_client *client);
 
 /**
  * Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once the

@@ -510,6 +510,27 @@ public:
         });
     }
 
+    /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+    /// node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+    /// no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+    /// cancellation, the drain continues.
+    ///
+    /// errc::invalid_argument for a thin client, or if the node is not ephemeral; errc::timeout, with the reason,
+    /// if data remains; errc::unavailable if it is the last member.
+    result<void> drain() const
+    {
+        return outcome(settings(time_limit()).call([&](const distkv_options *) {
+            return distkv_client_drain(c_client());
+        }));
+    }
+    future<void> drain_async() const
+    {
+        const auto take = take_nothing;
+        return detail::begin(time_limit(), take, [&](const distkv_options *) {
+            return distkv_client_drain_async(c_client());
+        });
+    }
+
     /// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
     /// the request is committed; ring_json shows progress. Idempotent.
     ///

@@ -67,6 +67,11 @@ public:
         return detail::outcome(failure, distkv::client(client));
     }
 
+    /// Moves the replicas and the vote of an ephemeral node to other members, as client::drain does.
+    result<void> drain() const { return detail::outcome(distkv_node_drain(handle_.get())); }
+    /// Drains the node. Cancelling the future stops only the wait.
+    future<void> drain_async() const { return {distkv_node_drain_async(handle_.get()), detail::take_nothing}; }
+
     /// Decommissions the node, and blocks until its replicas have moved to other nodes. After errc::timeout
     /// the node continues to leave. Without a timeout it waits indefinitely.
     result<void> leave(time_limit timeout = {}) const

@@ -200,5 +200,7 @@ _settings.describe(Node, _native.NODE_SETTINGS)
 atexit.register(_logs.finish)
 atexit.register(_native.close_all)
 atexit.register(_gevent.stop)
+atexit.register(_sigterm.finish)
+_sigterm.follow_celery()
 if _uwsgi.is_master():
     _native.close_before_uwsgi_reload()

@@ -214,6 +214,16 @@ class ForwardedMethods:
         result: Plan = await self._client.plan(with_nodes=with_nodes, without_nodes=without_nodes, timeout=timeout)
         return result
 
+    async def drain(self) -> None:
+        """Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+        node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+        no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+        cancellation, the drain continues.
+
+        InvalidArgumentError for a thin client, or if the node is not ephemeral; TimeoutError, with the reason, if
+        data remains; UnavailableError if it is the last member."""
+        await self._client.drain()
+
     async def leave(self, node: str, *, timeout: Duration | None = None) -> None:
         """Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
         the request is committed; `ring()` shows progress. Idempotent.

@@ -61,6 +61,8 @@ __all__ = [
     "close_all",
     "close_before_uwsgi_reload",
     "connect",
+    "deliver_sigterm",
+    "drain_children",
     "end_logs",
     "logs_draining",
     "open",
@@ -105,6 +107,7 @@ def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[
     tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
     tls_ca, tls_cert, tls_key: the same files, one by one.
     token: a user's token, in place of a certificate; needs TLS.
+    cluster_name: refuse a cluster that has another name.
 
         >>> with distkv.Node() as node, distkv.connect(node.address) as db:
         ...     db.get("greeting")
@@ -160,6 +163,12 @@ def close_before_uwsgi_reload() -> None:
     """Makes uWSGI's master close all clients and nodes before it exits or reloads. A reload would close their file descriptors
     while they run. Does nothing in other programs.
     """
+
+def deliver_sigterm() -> None:
+    """At exit: waits for the drain and runs the program's handler, if a signal is still delayed."""
+
+def drain_children() -> None:
+    """Makes the forked children drain, and waits while they do, which their `drain_timeout` limits."""
 
 def run(arguments: Sequence[str]) -> int:
     """Runs the CLI and returns its exit code. The first argument is the program name."""
@@ -217,6 +226,7 @@ class Awaited:
     def open(self, path: FilePath, *, shared: bool = False, **settings: Any) -> Future[Client]: ...
     def node(self, data_dir: FilePath | None, **settings: Any) -> Future[Node]: ...
     def status(self, node: Node) -> Future[Status]: ...
+    def drain(self, node: Node) -> Future[None]: ...
     def leave(self, node: Node) -> Future[None]:
         """Cancelling the future does not stop the decommission."""
     def metrics(self, node: Node) -> Future[str]: ...
@@ -265,6 +275,8 @@ class Node:
         """Returns an in-process client of this node. Closing it leaves the node running."""
     def status(self) -> Status:
         """Returns the status of the node and its cluster."""
+    def drain(self) -> None:
+        """Moves the replicas and the vote of an ephemeral node to other members, as `Client.drain` does."""
     def leave(self, *, timeout: Duration | None = None) -> None:
         """Decommissions the node, and blocks until its replicas have moved to other nodes and it is removed. Close
         it afterwards. It can never rejoin; started with an empty directory, it is a new node.
@@ -1078,6 +1090,15 @@ class Client(MutableMapping[bytes, bytes]):
             >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
             >>> len(plan.moves)
             8
+        """
+    def drain(self) -> None:
+        """Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+        node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+        no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+        cancellation, the drain continues.
+
+        InvalidArgumentError for a thin client, or if the node is not ephemeral; TimeoutError, with the reason, if
+        data remains; UnavailableError if it is the last member.
         """
     def leave(self, node: str, *, timeout: Duration | None = None) -> None:
         """Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once

@@ -57,8 +57,20 @@ from ._settings import Settings as _Settings
 from ._types import Duration, FilePath, Location
 
 __all__ = [
-    "Client", "Job", "Lease", "Lock", "Mutex", "Node", "Queue", "Scan", "Transaction", "Watch",
-    "connect", "open", "restore", "verify_backup",
+    "Client",
+    "Job",
+    "Lease",
+    "Lock",
+    "Mutex",
+    "Node",
+    "Queue",
+    "Scan",
+    "Transaction",
+    "Watch",
+    "connect",
+    "open",
+    "restore",
+    "verify_backup",
 ]
 
 if TYPE_CHECKING:
@@ -408,6 +420,10 @@ class Node:
     async def status(self) -> Status:
         """Returns the status of the node and its cluster."""
         return await self._awaited.status(self._running())
+
+    async def drain(self) -> None:
+        """Moves the replicas and the vote of an ephemeral node to other members, as `Client.drain` does."""
+        await self._awaited.drain(self._running())
 
     async def leave(self, *, timeout: Duration | None = None) -> None:
         """Decommissions the node and returns once it is removed; close it afterwards. Cancellation stops only the wait,

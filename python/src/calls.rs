@@ -431,6 +431,21 @@ impl Client {
         })
     }
 
+    /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+    /// node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+    /// no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+    /// cancellation, the drain continues.
+    ///
+    /// InvalidArgumentError for a thin client, or if the node is not ephemeral; TimeoutError, with the reason, if
+    /// data remains; UnavailableError if it is the last member.
+    #[pyo3(signature = ())]
+    fn drain<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let start = move |client: &api::Client| client.drain();
+            self.call(py, start, |py, ()| Ok(py.None()))
+        })
+    }
+
     /// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
     /// the request is committed; `ring()` shows progress. Idempotent.
     ///

@@ -34,11 +34,12 @@ use crate::convert::{exports, settings};
 use crate::coordination::{job, lease, lock, misuse, watch};
 use crate::data::{check, scan, transaction};
 use crate::runtime::errors::{self, guard};
-use crate::runtime::{gevent, handle, interpreter, logs, process_exit};
+use crate::runtime::{gevent, handle, interpreter, logs, process_exit, sigterm};
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     interpreter::check(module.py())?;
+    sigterm::parent::share();
     module.add("__version__", api::VERSION)?;
     module.add("KINDS", errors::table(module.py())?)?;
     module.add("NODE_SETTINGS", settings::table(SettingScope::Node))?;
@@ -64,6 +65,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(backup::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
     module.add_function(wrap_pyfunction!(process_exit::close_before_uwsgi_reload, module)?)?;
+    module.add_function(wrap_pyfunction!(sigterm::deliver_sigterm, module)?)?;
+    module.add_function(wrap_pyfunction!(sigterm::parent::drain_children, module)?)?;
     module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;
     module.add_function(wrap_pyfunction!(logs::wait_for_logs, module)?)?;
     module.add_function(wrap_pyfunction!(logs::print_logs, module)?)?;

@@ -3,14 +3,16 @@
 import json
 import re
 import shutil
+import socket
 import sys
 import zipfile
 from pathlib import Path
 
+import distkv
 import pytest
 from nodes import Cluster, free_address
 from processes import run, spawn, wait_until
-from servers import under_load
+from servers import get, under_load
 
 SOURCES = Path(__file__).with_name("jvm")
 JARS = Path(__file__).parents[2] / "dist/kotlin/lib"
@@ -40,7 +42,7 @@ def test_the_kotlin_libraries_of_spring_boot_have_all_that_the_jar_uses(boot):
     assert run("java", "-cp", boot / "*", SOURCES / "Links.java", stdin="\n".join(map(" ".join, used))) == ""
 
 
-def test_spring_boot_finishes_its_requests_and_then_drains(boot, tmp_path):
+def test_spring_boot_drains_and_finishes_its_requests(boot, tmp_path):
     address = free_address()
     host, port = address.split(":")
     with Cluster(tmp_path, 1) as cluster, under_load(address) as load:
@@ -58,6 +60,25 @@ def test_spring_boot_finishes_its_requests_and_then_drains(boot, tmp_path):
                 assert server.wait(25) == 143
             assert len(json.loads(cluster.cli(CLI, "members", "--json"))) == 1
         assert int(cluster.cli(CLI, "get", "visits")) >= max(load.counts)
+
+
+def test_spring_boot_drains_during_an_endless_request(boot, tmp_path):
+    address = free_address()
+    host, port = address.split(":")
+    waits = ["-Ddistkv.shutdownWaitSeconds=600", "-Dspring.lifecycle.timeout-per-shutdown-phase=600s"]
+    with distkv.Node(tmp_path / "peer", partitions=1) as peer, peer.client() as db:
+        location = f"distkv://{tmp_path}/data?ephemeral=true&listen={free_address()}&join={peer.address}"
+        environment = {"LOCATION": location, "SERVER_ADDRESS": host, "SERVER_PORT": port}
+        with spawn("java", QUICK, *waits, "-cp", f"{boot}:{boot}/*", "shop.Boot", env=environment) as server:
+            wait_until(lambda: get(address)[0] == 200, "the site")
+            wait_until(lambda: sum(it.replicas for it in db.members()) == 2, "a second replica")
+            with socket.create_connection((host, port)) as request:
+                request.sendall(b"GET /endless HTTP/1.1\r\nHost: shop\r\n\r\n")
+                wait_until(lambda: db.get("steps"), "the request")
+                server.terminate()
+                wait_until(lambda: sum(it.replicas for it in db.members()) == 1, "the drain")
+                steps = db.get("steps")
+                wait_until(lambda: db.get("steps") != steps, "a write after the drain")
 
 
 def test_tomcat_redeploys_without_leaking_threads(boot, location, tmp_path):

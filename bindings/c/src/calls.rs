@@ -920,6 +920,36 @@ pub extern "C" fn distkv_client_plan_json_async(
     distkv_future::begin(start, convert::json)
 }
 
+/// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the node's
+/// drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets no data
+/// until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a cancellation,
+/// the drain continues.
+///
+/// DISTKV_INVALID_ARGUMENT for a thin client, or if the node is not ephemeral; DISTKV_TIMEOUT, with the reason,
+/// if data remains; DISTKV_UNAVAILABLE if it is the last member. Since API version 14.
+///
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_drain(client: *const distkv_client) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        Ok(client.drain())
+    };
+    guard::call(|| guard::wait(start))
+}
+
+/// Asynchronous form of distkv_client_drain, with the same arguments. Since API version 14.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_drain_async(client: *const distkv_client) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        Ok(client.drain())
+    };
+    distkv_future::begin(start, Ok)
+}
+
 /// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once the
 /// request is committed; distkv_client_ring_json shows progress. Idempotent.
 ///

@@ -177,6 +177,26 @@ pub extern "C" fn distkv_node_client(
     guard::output(client, "client", &|| distkv_client::new(distkv_node::get(node)?.client()?))
 }
 
+/// Moves the replicas and the vote of an ephemeral node to other members, and blocks for up to "drain_timeout". Call
+/// it when the program is told to stop, but not in a signal handler. The node's clients keep working, and it gets no
+/// data until it is closed. Idempotent. Since API version 14.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (it is not ephemeral), DISTKV_TIMEOUT (with the reason; the drain
+/// continues), DISTKV_UNAVAILABLE (it is the last member), DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+/// DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_node_drain(node: *const distkv_node) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_node::get(node)?.drain())))
+}
+
+/// Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait. Since API version 14.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_node_drain_async(node: *const distkv_node) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_node::get(node)?.drain()), Ok)
+}
+
 /// Decommissions the node, and blocks until its replicas have moved and it is no longer a member. Close and free
 /// it afterwards. Its id can never rejoin; with an empty directory it starts as a new node.
 ///

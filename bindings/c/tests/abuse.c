@@ -60,6 +60,7 @@ static void nulls(distkv_node *node, distkv_client *client)
     NULL_NAMED("options", distkv_options_set_target_replication_factor(NULL, 3));
     NULL_NAMED("options", distkv_options_set_auto_split(NULL, true));
     NULL_NAMED("options", distkv_options_set_split_size(NULL, 1));
+    NULL_NAMED("node", distkv_node_drain(NULL));
     NULL_NAMED("node", distkv_node_leave(NULL, 1));
     found = true;
     NULL_NAMED("node", distkv_node_wait_departed(NULL, 1, &found));

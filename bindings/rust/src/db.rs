@@ -39,6 +39,18 @@ impl Db {
         Db(Arc::new(Shared { store: Store::new(client, node), owner, process: Process::current() }))
     }
 
+    /// Moves the replicas and the vote of the store's ephemeral node to other members, and waits up to `drain_timeout`. Call it
+    /// on SIGTERM, before waiting for requests to end. The store keeps working, and its node gets no data until it is closed.
+    /// Idempotent. The drain continues after a timeout, or if the future is dropped.
+    ///
+    /// # Errors
+    /// [`InvalidArgument`](crate::Kind::InvalidArgument) for a thin client, or if the node is not ephemeral;
+    /// [`Timeout`](crate::Kind::Timeout), with the reason, if data remains; [`Unavailable`](crate::Kind::Unavailable) if it
+    /// is the last member.
+    pub fn drain(&self) -> Pending<()> {
+        Pending(self.forward(|client, ()| client.drain()))
+    }
+
     /// Closes the store for all clones. Calls in flight fail with [`Cancelled`](crate::Kind::Cancelled), and later ones
     /// with [`Closed`](crate::Kind::Closed). Locks, leases and jobs that are still held expire after their TTL.
     ///

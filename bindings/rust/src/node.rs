@@ -66,6 +66,11 @@ impl Node {
         self.forward(api::Node::metrics)
     }
 
+    /// The same as [`Db::drain`].
+    pub fn drain(&self) -> Pending<()> {
+        self.forward(api::Node::drain)
+    }
+
     /// Moves its replicas to other members and leaves the cluster, without a time limit. Dropping the future does not stop
     /// that; [`Admin::cancel_leave`](crate::Admin::cancel_leave) does.
     pub fn leave(&self) -> Pending<()> {

@@ -335,6 +335,13 @@ impl ClientHandle {
         call(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `drain` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn drain(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
+        let start = || Ok(self.client.drain());
+        call(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `leave` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn leave(

@@ -17,6 +17,12 @@ pub fn cancel_ephemeral_starts() {
     kvcore::api::cancel_ephemeral_starts();
 }
 
+/// For a shutdown hook: blocks while the ephemeral nodes of this process drain. They keep serving their clients.
+#[uniffi::export]
+pub fn drain_for_stop() -> Result<(), CallError> {
+    Ok(guard(|| kvcore::api::drain_for_stop().wait())?)
+}
+
 /// A thread-safe handle of a node, which holds replicas, votes and serves clients. The node runs until it is shut down,
 /// or until this handle and its clients are freed.
 #[derive(uniffi::Object)]
@@ -71,6 +77,12 @@ impl NodeHandle {
     #[uniffi::method(default(cancel = None))]
     pub async fn status(&self, cancel: Option<Arc<Cancel>>) -> Result<Status, CallError> {
         Ok(call(cancel, || Ok(self.0.status())).await?.export())
+    }
+
+    /// Moves the replicas and the vote of an ephemeral node to other members. Cancelling the call stops only the wait.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn drain(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
+        call(cancel, || Ok(self.0.drain())).await
     }
 
     /// Decommissions the node, and completes when its replicas have moved and it is removed. Shut it down afterwards.

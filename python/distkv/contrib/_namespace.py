@@ -68,7 +68,7 @@ class Namespace:
         starter = Starter(self._connect)
         if _starters.setdefault((os.getpid(), self._identity), starter) is not starter:
             return False
-        _sigterm.drain_first_at(self._location)  # the starter's thread cannot
+        _sigterm.prepare_at(self._location)  # the starter's thread cannot
         starter.start()
         return True
 

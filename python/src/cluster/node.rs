@@ -132,6 +132,14 @@ impl Node {
         })
     }
 
+    /// Moves the replicas and the vote of an ephemeral node to other members, as `Client.drain` does.
+    fn drain(&self, py: Python<'_>) -> PyResult<()> {
+        guard(py, || {
+            let node = get(py, &self.handle)?;
+            wait(py, move || node.drain())
+        })
+    }
+
     /// Decommissions the node, and blocks until its replicas have moved to other nodes and it is removed. Close
     /// it afterwards. It can never rejoin; started with an empty directory, it is a new node.
     ///

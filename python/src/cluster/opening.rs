@@ -24,6 +24,7 @@ use crate::runtime::wait::wait;
 /// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
 /// tls_ca, tls_cert, tls_key: the same files, one by one.
 /// token: a user's token, in place of a certificate; needs TLS.
+/// cluster_name: refuse a cluster that has another name.
 ///
 ///     >>> with distkv.Node() as node, distkv.connect(node.address) as db:
 ///     ...     db.get("greeting")
@@ -177,6 +178,13 @@ impl Awaited {
         guard(py, || {
             let node = node.running(py)?;
             self.0.begin(py, move || node.metrics(), |py, text| text.into_py_any(py))
+        })
+    }
+
+    fn drain<'py>(&self, py: Python<'py>, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let node = node.running(py)?;
+            self.0.begin(py, move || node.drain(), |py, ()| Ok(py.None()))
         })
     }
 

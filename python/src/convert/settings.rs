@@ -55,10 +55,15 @@ pub fn store_config(
 
 fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOptions> {
     if options.ephemeral {
-        crate::runtime::process_exit::enable();
-        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+        prepare_ephemeral(py)?;
     }
     Ok(options)
+}
+
+fn prepare_ephemeral(py: Python<'_>) -> PyResult<()> {
+    crate::runtime::process_exit::enable();
+    py.import("distkv._sigterm")?.call_method0("prepare")?;
+    raise(py, crate::runtime::sigterm::before_open())
 }
 
 /// Makes SIGTERM drain the node of a location, if that is ephemeral.
@@ -67,8 +72,7 @@ fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOpti
 /// Those of the `signal` module.
 pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
     if location.contains("ephemeral=true") {
-        crate::runtime::process_exit::enable();
-        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+        prepare_ephemeral(py)?;
     }
     Ok(())
 }

@@ -52,6 +52,9 @@ pub struct Handle<R: Resource> {
 impl<R: Resource> Handle<R> {
     /// Creates a handle, and registers it to be closed at interpreter exit.
     pub fn new(resource: R) -> Arc<Handle<R>> {
+        if R::STOPS_NODE {
+            super::sigterm::after_open();
+        }
         let handle = Arc::new(Handle {
             open: Mutex::new(Some(resource)),
             closing: Mutex::new(None),
@@ -241,6 +244,7 @@ const EXIT_WAIT: Duration = Duration::from_secs(1);
 
 /// Closes the clients and nodes at the exit of the process, without the GIL.
 pub fn stop_nodes() {
+    logs::stop_capturing();
     kvcore::api::cancel_ephemeral_starts();
     let open = OPEN.try_lock_for(EXIT_WAIT).map(|open| open.clone()).unwrap_or_default();
     for handle in open.iter().rev().filter_map(Weak::upgrade) {

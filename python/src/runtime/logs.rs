@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::Write;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvcore::api::{LogLevel, LogRecord, Logs, Process};
 use parking_lot::Mutex;
@@ -121,7 +122,7 @@ pub fn end_logs() -> bool {
 #[pyfunction]
 pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Option<Vec<(String, u8, String)>>> {
     guard(py, || {
-        Logs::set_level(if debug { LogLevel::Debug } else { LogLevel::Info });
+        set_level(if debug { LogLevel::Debug } else { LogLevel::Info });
         let queued = current(|subscription| {
             let has_sources = subscription.has_sources();
             let first = subscription.first.take().into_iter();
@@ -141,7 +142,7 @@ pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Option<Vec<(String, u8
 pub fn wait_for_logs(py: Python<'_>) -> PyResult<()> {
     guard(py, || {
         if let Some(logs) = current(|it| it.has_sources().then(|| it.logs.clone())).flatten() {
-            Logs::set_level(LogLevel::Debug);
+            set_level(LogLevel::Debug);
             let first = py.detach(|| logs.next());
             current(|subscription| subscription.first = first);
         }
@@ -154,7 +155,7 @@ pub fn wait_for_logs(py: Python<'_>) -> PyResult<()> {
 pub fn print_logs(py: Python<'_>, also_info: bool) -> PyResult<()> {
     guard(py, || {
         let Some(logs) = current(|it| it.logs.clone()) else { return Ok(()) };
-        Logs::set_level(if also_info { LogLevel::Info } else { LogLevel::Warn });
+        set_level(if also_info { LogLevel::Info } else { LogLevel::Warn });
         // A forked child could inherit the lock of `stderr()`.
         let mut stderr = File::from(std::io::stderr().as_fd().try_clone_to_owned()?);
         std::thread::Builder::new().name("distkv-logs".into()).spawn(move || {
@@ -166,6 +167,18 @@ pub fn print_logs(py: Python<'_>, also_info: bool) -> PyResult<()> {
         })?;
         Ok(())
     })
+}
+
+static EXITING: AtomicBool = AtomicBool::new(false);
+
+/// For an exit that may deliver no more records: makes the core write its warnings of data at risk to stderr.
+pub fn stop_capturing() {
+    EXITING.store(true, Ordering::SeqCst);
+    Logs::set_level(LogLevel::Error);
+}
+
+fn set_level(level: LogLevel) {
+    Logs::set_level(if EXITING.load(Ordering::SeqCst) { LogLevel::Error } else { level });
 }
 
 fn python_level(level: LogLevel) -> u8 {

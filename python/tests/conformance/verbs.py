@@ -201,7 +201,7 @@ async def of_node(face: Face, node: Any, verb: str, given: dict[str, Any]) -> An
             return getattr(node, verb)
         case "departed":
             return await face.do(node.wait_departed, **in_seconds(given))
-        case "leave" | "close":
+        case "drain" | "leave" | "close":
             return await face.do(getattr(node, verb), **in_seconds(given))
     raise TypeError(f"a node has no verb `{verb}`, or not with {sorted(given)}")
 

@@ -83,6 +83,7 @@ pub enum ClientOp {
         node: String,
         timeout_ms: Option<u64>,
     },
+    Drain {},
     Close {},
 }
 
@@ -112,6 +113,7 @@ pub enum NodeOp {
     Cluster {},
     Address {},
     Client {},
+    Drain {},
     Leave {},
     Departed {},
     Close {},
@@ -271,6 +273,7 @@ impl ClientOp {
                 let report = db.admin().ok_to_stop_report(node).ms(timeout_ms, Timed::timeout);
                 Call::start(report, |report| value(report.problems))
             }
+            ClientOp::Drain {} => Call::start(db.drain(), value),
             ClientOp::Close {} => Call::start(db.close(), value),
         }
     }
@@ -285,6 +288,7 @@ impl NodeOp {
             NodeOp::Cluster {} => Call::blocking(move || value(node.cluster().to_string())),
             NodeOp::Address {} => Call::blocking(move || value(node.address())),
             NodeOp::Client {} => client_of(db, mode)?,
+            NodeOp::Drain {} => Call::start(node.drain(), value),
             NodeOp::Leave {} => Call::start(node.leave(), value),
             NodeOp::Departed {} => Call::start(node.departed(), |()| value(true)),
             NodeOp::Close {} => Call::start(db.close(), value),

@@ -20,6 +20,9 @@ public class Visits extends HttpServlet {
     @Override
     protected void doGet(HttpServletRequest request, HttpServletResponse response)
             throws IOException {
+        while (request.getRequestURI().equals("/endless")) {
+            db.increment("steps");
+        }
         if (request.getRequestURI().equals("/slow") && new File("slow").createNewFile()) {
             try {
                 Thread.sleep(2000);

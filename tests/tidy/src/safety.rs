@@ -15,6 +15,8 @@ const UNSAFE: &[&str] = &[
     "kvcore/src/types/os/apple.rs",
     "python/src/convert/buffer.rs",
     "python/src/runtime/process_exit.rs",
+    "python/src/runtime/sigterm/action.rs",
+    "python/src/runtime/sigterm/parent.rs",
     "python/src/runtime/thread_exit.rs",
     "tests/sim/src/machine/calls.rs",
     "tests/sim/src/machine/files.rs",

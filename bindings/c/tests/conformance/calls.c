@@ -43,6 +43,7 @@ static const struct verb verbs[] = {
     {"cluster", NODE, node_cluster, false},
     {"address", NODE, node_address, false},
     {"client", NODE, node_client, false},
+    {"drain", NODE, node_drain, false},
     {"leave", NODE, node_leave, false},
     {"departed", NODE, node_departed, false},
     {"close", NODE, close_node, false},

@@ -54,6 +54,13 @@ void node_client(struct call *call)
     }
 }
 
+void node_drain(struct call *call)
+{
+    if (ready(call)) {
+        call->error = distkv_node_drain(call->node);
+    }
+}
+
 void node_leave(struct call *call)
 {
     if (ready(call)) {

@@ -253,6 +253,15 @@ static void call_plan(struct call *call)
     }
 }
 
+static void call_drain(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_drain_async(call->client), take_nothing);
+    } else if (ready(call)) {
+        call->error = distkv_client_drain(call->client);
+    }
+}
+
 static void call_leave(struct call *call)
 {
     const char *node = text(call, "node");
@@ -565,6 +574,7 @@ const struct verb declared_verbs[] = {
     {"members", CLIENT, call_members, true},
     {"ring", CLIENT, call_ring, true},
     {"plan", CLIENT, call_plan, true},
+    {"drain", CLIENT, call_drain, true},
     {"leave", CLIENT, call_leave, true},
     {"cancel_leave", CLIENT, call_cancel_leave, true},
     {"remove", CLIENT, call_remove, true},

@@ -211,6 +211,7 @@ void node_id(struct call *call);
 void node_cluster(struct call *call);
 void node_address(struct call *call);
 void node_client(struct call *call);
+void node_drain(struct call *call);
 void node_leave(struct call *call);
 void node_departed(struct call *call);
 void close_node(struct call *call);

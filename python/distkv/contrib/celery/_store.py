@@ -37,7 +37,7 @@ class Store(Namespace):
         # Applications that Redis's option kept apart must stay apart.
         prefix = options.get("key_prefix", options.get("global_keyprefix") or "")
         # The other options are kombu's and Celery's.
-        names = [name for name in options if name in ("token", "timeout") or name.startswith("tls_")]
+        names = [name for name in options if name in ("cluster_name", "token", "timeout") or name.startswith("tls_")]
         super().__init__(url, "celery", prefix, {name: options[name] for name in names})
         segment = escape(prefix).replace(b":", b"%3A")
         if len(segment) > _PREFIX_BYTES:

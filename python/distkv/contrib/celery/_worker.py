@@ -7,6 +7,8 @@ from celery import current_task
 from celery.app.defaults import DEFAULTS
 from celery.backends.base import Backend
 
+from distkv import _sigterm
+
 _main_processes: set[int] = set()
 
 
@@ -15,6 +17,7 @@ def prepare(sender: Any, **_: object) -> None:
     from celery.worker.consumer import Mingle
 
     _main_processes.add(os.getpid())
+    _sigterm.follow_celery()  # distkv may have been imported before Celery
     # A new worker asks the others which tasks are revoked.
     Mingle.compatible_transports.add("distkv")
     # Celery fails a task whose retry or successor cannot be sent, so that lasts as long as storing a result does.

@@ -430,6 +430,12 @@ private:
                    [&] { return db.plan_json_async(with, without, options); }, report);
             return true;
         }
+        if (verb_ == "drain") {
+            with_.all_read();
+            either([&] { return db.drain(); },
+                   [&] { return db.drain_async(); }, nothing);
+            return true;
+        }
         if (verb_ == "leave") {
             const auto node = with_.argument<std::string>("node");
             const auto options = with_.timeout();
@@ -648,6 +654,10 @@ private:
     {
         of_node([](auto &node) { return same(node.address()); });
     }
+    void drain_node()
+    {
+        of_node([](auto &node) { return nothing(node.drain()); });
+    }
     void leave_cluster()
     {
         of_node([](auto &node) { return nothing(node.leave()); });
@@ -738,6 +748,7 @@ private:
             {"cluster", &call::cluster},
             {"address", &call::address},
             {"client", &call::client},
+            {"drain", &call::drain_node},
             {"leave", &call::leave_cluster},
             {"departed", &call::departed},
             {"close", &call::close_node},

@@ -345,6 +345,19 @@ extension Client {
         return Plan(result)
     }
 
+    /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+    /// node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+    /// no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+    /// cancellation, the drain continues.
+    ///
+    /// `invalidArgument` for a thin client, or if the node is not ephemeral; `timeout`, with the reason, if data
+    /// remains; `unavailable` if it is the last member.
+    public func drain() async throws {
+        try await call {
+            try await self.handle.drain(cancel: $0)
+        }
+    }
+
     /// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
     /// the request is committed; `ring()` shows progress. Idempotent.
     ///

@@ -112,6 +112,11 @@ public final class Node: Sendable {
         try await call { try await self.handle.metrics(cancel: $0) }
     }
 
+    /// Moves the replicas and the vote of an ephemeral node to other members, as `Client.drain` does.
+    public func drain() async throws {
+        try await call { try await self.handle.drain(cancel: $0) }
+    }
+
     /// Decommissions the node, and returns once its replicas have moved to other nodes and it is removed. There is no
     /// timeout; cancelling stops only the wait. Close the node afterwards. It can never rejoin.
     public func leave() async throws {

@@ -279,6 +279,11 @@ extension Client {
                 )
                 return .result(result)
             }
+        case "drain":
+            return {
+                let result: Any = try await self.drain()
+                return .result(result)
+            }
         case "leave":
             let node = try given.need("node", given.text("node"))
             let timeout = try given.time("timeout_ms")

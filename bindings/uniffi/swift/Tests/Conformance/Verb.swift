@@ -150,6 +150,11 @@ extension Node {
                 try await self.leave()
                 return .nothing
             }
+        case "drain":
+            return {
+                try await self.drain()
+                return .nothing
+            }
         case "departed":
             return {
                 try await self.awaitDeparture()

@@ -618,6 +618,20 @@ public class Client internal constructor(
     }
 
     /**
+     * Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
+     * node's drain timeout. Call it when the instance is told to stop. All calls keep working, and the node gets
+     * no data until it is closed. In a shared store, any process may call it. Idempotent. After a timeout or a
+     * cancellation, the drain continues.
+     *
+     * [DistkvException.InvalidArgument] for a thin client, or if the node is not ephemeral;
+     * [DistkvException.Timeout], with the reason, if data remains; [DistkvException.Unavailable] if it is the
+     * last member.
+     */
+    public suspend fun drain(): Unit = awaited {
+        handle.drain()
+    }
+
+    /**
      * Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
      * the request is committed; `ring()` shows progress. Idempotent.
      *

@@ -31,6 +31,9 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
     /** The node's metrics in the Prometheus text format. */
     public suspend fun metrics(): String = awaited { handle.metrics() }
 
+    /** Moves the replicas and the vote of an ephemeral node to other members, as [Client.drain] does. */
+    public suspend fun drain(): Unit = awaited { handle.drain() }
+
     /**
      * Decommissions the node, and returns once its replicas have moved to other nodes and it is removed. There is no
      * timeout; `withTimeout` stops only the wait. Close the node afterwards. It can never rejoin.

@@ -61,12 +61,14 @@ internal object Running {
 
     private fun nodes(): List<AutoCloseable> = synchronized(this) { handles.filterValues { it }.keys.toList() }
 
-    /** Workers stop first, because they need their nodes. Closing a node transfers its leadership, or drains it. */
+    /** Nodes drain first, because a job or a request may last until SIGKILL. They close last, because those need them. */
     private fun closeAll(hook: ShutdownHook) {
         // Log handlers are being closed. Without a subscriber, the core writes warnings of data at risk to stderr.
         val forwarder = LogForwarder.stop()
         runCatching { io.distkv.ffi.cancelEphemeralStarts() }
         workers.forEach { it.stop() }
+        // The core warns of a drain that fails.
+        runCatching { io.distkv.ffi.drainForStop() }
         for (worker in workers) {
             CountDownLatch(1).apply { worker.stopped.invokeOnCompletion { countDown() } }.await()
         }

@@ -7,8 +7,8 @@ private const val NAME = "distkv-shutdown"
 private const val POLL_MS = 10L
 private const val START_MS = 100L
 
-/** Leaves time to close a node within Kubernetes' default grace period of 30 s. */
-private const val WAIT_SECONDS = 20L
+/** Outlasts the 30 s that Spring Boot gives requests. Ephemeral nodes drain first, so an earlier SIGKILL loses nothing. */
+private const val WAIT_SECONDS = 35L
 
 /**
  * A shutdown hook that can wait for the application's hooks, which the JVM neither orders nor lists.

@@ -53,6 +53,17 @@ public class DistkvNode internal constructor(private val node: Node) : AutoClose
         node.metrics()
     }
 
+    /** Moves the replicas and the vote of an ephemeral node to other members, as [DistkvClient.drain] does. */
+    public fun drain(): Unit = blocking {
+        node.drain()
+    }
+
+    /** [drain] as a future. */
+    public fun drainAsync(): CompletableFuture<Void?> = future {
+        node.drain()
+        null
+    }
+
     /** Moves the node's replicas to others and leaves the cluster. Cancelling ends only the wait. */
     public fun leave(): Unit = blocking {
         node.leave()
