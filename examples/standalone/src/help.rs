@@ -16,7 +16,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Import and export", &["load", "dump"]),
     ("Monitoring", &["health", "members", "ring", "partitions", "du", "top", "clients"]),
     ("Backup and recovery", &["backup", "restore", "verify", "inspect", "salvage"]),
-    ("Node maintenance", &["ok-to-stop", "leave", "remove", "upgrade", "compact"]),
+    ("Node maintenance", &["ok-to-stop", "drain", "leave", "remove", "upgrade", "compact"]),
     (
         "Data placement",
         &["plan", "tune", "pause", "resume", "split", "transfer", "colocate", "colocations"],

@@ -3,7 +3,7 @@
 //! It is a library so that the binary and `python -m distkv` run the same code.
 //!
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
-//! closes the node on a signal or after it leaves the cluster. `verify`, `inspect`, `salvage` and
+//! closes the node on a signal or after it leaves the cluster. `drain`, `verify`, `inspect`, `salvage` and
 //! `restore --data-dir` work on files; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
 //! `status --watch`, `dump`, `load`, `backup`, `restore` and `lock` run until their work is complete, and `watch` and `queue work` until they are stopped.
 //!
@@ -47,8 +47,8 @@ pub use malloc as memory;
 ///
 /// On a terminal, control characters in keys, values and names are escaped. Piped output is not changed.
 ///
-/// On a terminal, a destructive command shows its effect and the cluster, and asks for confirmation; --yes skips that.
-/// Without a terminal it never prompts.
+/// Typed at a shell prompt, a destructive command shows its effect and the cluster, and asks for confirmation; --yes
+/// skips that. In a script it proceeds.
 #[derive(Parser)]
 #[command(name = "distkv", version = kvcore::api::VERSION)]
 struct CommandLine {
@@ -224,6 +224,12 @@ enum Command {
     Split(cluster::split::Split),
     /// Show pending splits and replica moves, or simulate other nodes or settings; changes nothing.
     Plan(cluster::plan::Plan),
+    /// Move the data of the ephemeral node in DIR to other members; exit 1 if that fails.
+    ///
+    /// Run it on the instance that is about to stop, for example in a preStop hook, as the service's user or as root. It
+    /// waits for up to the node's drain_timeout. The application keeps working, and its node gets no data until the
+    /// service is started again. The drain continues if this command fails or is interrupted.
+    Drain(cluster::drain::Drain),
     /// Decommission a node: move its replicas to other nodes and wait until it has left.
     Leave(cluster::leave::Leave),
     /// Remove a permanently failed node; its replicas are rebuilt on other nodes.
@@ -328,6 +334,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Compact(compact) => compact.run(),
         Command::Quota(quota) => quota.run(),
         Command::Plan(plan) => plan.run(),
+        Command::Drain(drain) => drain.run(),
         Command::Leave(leave) => leave.run(),
         Command::Remove(remove) => remove.run(),
         Command::Transfer(transfer) => transfer.run(),

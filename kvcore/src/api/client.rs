@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::config::options::{CallOptions, ClientOptions};
+use super::drain::Drainer;
 use super::execution::op::{Op, may_wait};
 use super::execution::runtime::{Runtime, enter};
 use super::participant::Participant;
@@ -88,6 +89,7 @@ struct Inner {
     runtime: Mutex<Option<Arc<Runtime>>>,
     /// For a shared store: the thread that hosts the node or stands by.
     participant: Mutex<Option<Participant>>,
+    drainer: Option<Arc<Drainer>>,
 }
 
 /// How a thin client was opened.
@@ -99,7 +101,7 @@ pub(super) struct Origin {
 
 #[derive(Clone)]
 pub(super) enum Target {
-    Cluster(Credentials),
+    Cluster(Box<Credentials>),
     SharedStore(Box<NodeOptions>),
 }
 
@@ -146,6 +148,7 @@ impl Client {
             origin: Some(Box::new(origin)),
             generation: fork::generation(),
             runtime: Mutex::new(Some(runtime)),
+            drainer: participant.as_ref().map(|it| it.drainer.clone()),
             participant: Mutex::new(participant),
         }))
     }
@@ -158,6 +161,7 @@ impl Client {
         limits: Limits,
         local_reads: bool,
         node_closed: watch::Receiver<bool>,
+        drainer: Arc<Drainer>,
     ) -> Client {
         let client = client::Client::new(RoutingMode::Here(peer), limits, system::environment());
         Client(Arc::new(Inner {
@@ -172,6 +176,7 @@ impl Client {
             generation: fork::generation(),
             runtime: Mutex::new(None),
             participant: Mutex::new(None),
+            drainer: Some(drainer),
         }))
     }
 
@@ -410,6 +415,11 @@ impl Client {
 
     pub(super) fn origin(&self) -> Option<&Origin> {
         self.0.origin.as_deref()
+    }
+
+    /// `None` for a client of a remote cluster.
+    pub(super) fn drainer(&self) -> Option<Arc<Drainer>> {
+        self.0.drainer.clone()
     }
 
     pub(super) fn is_forked(&self) -> bool {

@@ -112,6 +112,13 @@ fn to_cluster(
                 return Err(error);
             }
         };
-        Ok(Client::routed(pool, router, Target::Cluster(credentials), options, runtime, None))
+        Ok(Client::routed(
+            pool,
+            router,
+            Target::Cluster(credentials.into()),
+            options,
+            runtime,
+            None,
+        ))
     }))
 }

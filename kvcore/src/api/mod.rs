@@ -13,7 +13,7 @@
 //! `node` and `client` are the handles, and `store` closes both. `shared`, `standby` and `participant` open one
 //! directory from several processes. `connect` opens a thin client, and `reconnect` replaces one in a forked child.
 //!
-//! - `kv`, `coordination` and `admin` add operations.
+//! - `kv`, `coordination`, `admin` and `drain` add operations.
 //! - `config` defines options.
 //! - `execution` runs operations and delivers their results.
 //! - `process` deals with the host process.
@@ -23,6 +23,7 @@ mod client;
 mod config;
 mod connect;
 mod coordination;
+mod drain;
 mod execution;
 mod kv;
 mod node;
@@ -46,6 +47,8 @@ pub use coordination::lease::{Lease, LeaseOptions};
 pub use coordination::lock::{Lock, LockOptions};
 pub use coordination::watch::{Watch, WatchOptions};
 pub use coordination::worker::Worker;
+#[doc(hidden)]
+pub use drain::{drain_directory, drain_for_stop, has_ephemeral_nodes};
 pub use execution::op::{Op, may_wait};
 #[doc(hidden)]
 pub use execution::scoped::Scoped;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::config::options::CallOptions;
 use super::config::{input, location};
+use super::drain::{Drainer, Registration};
 use super::execution::callbacks::in_callback;
 use super::execution::op::Op;
 use super::execution::runtime::{Runtime, workers};
@@ -46,6 +47,7 @@ struct Inner {
     partitions: u16,
     limits: Limits,
     local_reads: bool,
+    drainer: Arc<Drainer>,
     closed: watch::Sender<bool>,
     departed: watch::Receiver<Option<Departure>>,
     handle: Handle,
@@ -62,6 +64,17 @@ struct Lifecycle {
 struct Running {
     node: Supervisor,
     runtime: Arc<Runtime>,
+    /// `None` in a shared store, whose participants are registered instead.
+    registration: Option<Arc<Registration>>,
+}
+
+impl Running {
+    fn close(self, drain: Option<Duration>) -> Result<()> {
+        let Running { node, runtime, registration } = self;
+        let closed = Op::spawn(runtime.handle(), node.close(drain)).wait();
+        drop((registration, runtime));
+        closed
+    }
 }
 
 impl Node {
@@ -86,7 +99,8 @@ impl Node {
         Node::launch(config, true)
     }
 
-    /// With `drain`, an ephemeral node whose start is cancelled drains the replicas that it has received.
+    /// With `drain`, an ephemeral node drains when its start is cancelled or its process is told to stop. In a shared
+    /// store, the participants decide that.
     pub(super) fn launch(mut config: NodeOptions, drain: bool) -> Op<Node> {
         if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
@@ -103,7 +117,9 @@ impl Node {
         let handle = runtime.handle().clone();
         let (limits, local_reads) = (config.limits.clone(), config.local_reads);
         let mut supervisor = Supervisor::default();
-        let start = supervisor.start(config.clone(), system::environment());
+        let start = supervisor.start(config.clone(), system::environment(), !drain);
+        let drainer = Drainer::of_node(supervisor.drain.clone());
+        let registration = drain.then(|| drainer.register());
         let (start, tracked) = if drain { starts::track(&config, start) } else { (start, None) };
         Op::spawn_with_finalizer(&handle.clone(), start, move |started| {
             let _tracked = tracked;
@@ -118,6 +134,7 @@ impl Node {
                 partitions: node.partitions(),
                 limits,
                 local_reads,
+                drainer,
                 closed: watch::Sender::new(false),
                 departed,
                 handle: handle.clone(),
@@ -126,7 +143,8 @@ impl Node {
             });
             match started.and_then(|()| handle.block_on(watching)) {
                 Ok(mut inner) => {
-                    inner.lifecycle.get_mut().running = Some(Running { node: supervisor, runtime });
+                    inner.lifecycle.get_mut().running =
+                        Some(Running { node: supervisor, runtime, registration });
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
@@ -199,6 +217,7 @@ impl Node {
             limits,
             inner.local_reads,
             closed,
+            inner.drainer.clone(),
         ))
     }
 
@@ -211,6 +230,14 @@ impl Node {
             Ok(client) => client.status(),
             Err(error) => Op::ready(Err(error)),
         }
+    }
+
+    /// Moves the replicas and the vote of an ephemeral node to other members. It keeps serving until it is closed.
+    ///
+    /// # Errors
+    /// As [`Client::drain`].
+    pub fn drain(&self) -> Op<()> {
+        self.client().map_or_else(|error| Op::ready(Err(error)), |client| client.drain())
     }
 
     /// Decommissions this node: its replicas move to other nodes, then it is removed. Completes, with no
@@ -357,10 +384,10 @@ impl Inner {
         }
         // A concurrent close blocks here until the first has finished.
         let mut lifecycle = self.lifecycle.lock();
-        if let Some(Running { node, runtime }) = lifecycle.running.take() {
+        if let Some(running) = lifecycle.running.take() {
             self.closed.send_replace(true);
-            lifecycle.close_result = Op::spawn(runtime.handle(), node.close(drain)).wait();
-            drop(runtime);
+            lifecycle.close_result =
+                running.close(drain.map(|it| it.min(self.drainer.time_left())));
         }
         lifecycle.close_result.as_ref().copied().map_err(Error::duplicate)
     }
@@ -374,9 +401,12 @@ impl Drop for Inner {
             return;
         }
         if !may_wait() {
-            // The node stops in the background. It transfers no leadership, but loses no data.
+            // The node stops in the background. Only an ephemeral one needs a close to lose no data.
             self.closed.send_replace(true);
-            drop(self.lifecycle.get_mut().running.take());
+            let running = self.lifecycle.get_mut().running.take();
+            if let Some((running, limit)) = running.zip(self.drainer.limit()) {
+                drop(Op::on_thread("distkv-close", move || running.close(Some(limit))));
+            }
             return;
         }
         if self.lifecycle.get_mut().running.is_some()

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use tokio::runtime::Handle;
 
+use super::drain::Drainer;
 use super::execution::op::may_wait;
 use crate::client::HostedNode;
 
@@ -14,6 +15,7 @@ pub(super) struct Participant {
     pub(super) stop: Sender<()>,
     pub(super) thread: JoinHandle<()>,
     pub(super) node: Arc<HostedNode>,
+    pub(super) drainer: Arc<Drainer>,
 }
 
 impl Participant {

@@ -18,10 +18,10 @@ use super::participant::Participant;
 use super::process::system;
 use super::standby::{Hosts, POLL, start_participant};
 use crate::client::Router;
-use crate::node::{SharedFile, with_recorded_settings};
+use crate::node::{SharedFile, Waiting, with_recorded_settings};
 use crate::raft::blocking;
 use crate::rpc::{Certificates, Identity, Pool, Security};
-use crate::types::config::NodeOptions;
+use crate::types::config::{NodeOptions, cluster_name};
 use crate::types::{Error, Kind, Result};
 
 /// How long an opening client waits for one published host.
@@ -48,7 +48,7 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
         return Op::ready(Err(Error::invalid_argument("a shared store needs a data directory")));
     }
     let started = prepare(&mut options)
-        .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone())?)));
+        .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone(), false)?)));
     let (runtime, (participant, hosts)) = match started {
         Ok(started) => started,
         Err(error) => return Op::ready(Err(error)),
@@ -70,6 +70,7 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
 
 /// Connects to the host, and follows it from then on.
 async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router)> {
+    let name = options.cluster_name.clone();
     let options = blocking(move || with_recorded_settings(options)).await?;
     let security = Security {
         tls: Certificates::load(&options.tls, None).await?,
@@ -81,6 +82,10 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
     // Later than the node's own timeout, whose error is more specific.
     let deadline = Instant::now() + options.start_timeout + CONNECT_TIMEOUT;
     let mut failure = None;
+    let dir = options.data_dir.as_deref().unwrap_or("".as_ref()).display();
+    let waiting = Waiting::new(format_args!(
+        "the node of the shared store to start; the process that runs it logs the cause data_dir=`{dir}`"
+    ));
     let connecting = async {
         loop {
             let host = match hosts.wait_for(Option::is_some).await.as_deref() {
@@ -88,6 +93,10 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
                 Ok(Some(Err(error))) => return Err(error.duplicate()),
                 _ => return Err(Error::internal("the thread of the shared store has ended")),
             };
+            waiting.set(format_args!(
+                "the node of the shared store to answer address=`{}` data_dir=`{dir}`",
+                host.address
+            ));
             let identity = Identity { cluster: Some(host.cluster), ..Identity::default() };
             let pool = Pool::with_security(
                 identity,
@@ -96,6 +105,7 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
                 system::environment(),
                 security.clone(),
             );
+            pool.set_cluster_name(name.clone());
             let connected = tokio::select! {
                 connected = Router::connect(pool.clone(), vec![host.address], CONNECT_TIMEOUT) => connected,
                 Ok(()) = hosts.changed() => Err(Error::new(Kind::Unavailable, "the host has changed")),
@@ -105,14 +115,14 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
                 Err(error) => error,
             };
             pool.close().await;
-            if error.kind().is_denial() {
+            if error.kind().is_denial() || cluster_name::is_mismatch(&error) {
                 return Err(error);
             }
             failure = Some(error);
             tokio::time::sleep(POLL).await;
         }
     };
-    let Ok(connected) = tokio::time::timeout_at(deadline, connecting).await else {
+    let Ok(connected) = tokio::time::timeout_at(deadline, waiting.during(connecting)).await else {
         let cause = "the process that hosts the shared store does not answer; check that it is not stopped or in another network namespace";
         let error = Error::new(Kind::Unavailable, cause);
         return Err(failure.into_iter().fold(error, Error::because));
@@ -124,7 +134,7 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
 
 /// Makes a forked child a participant of its parent's store. Call it inside a runtime.
 pub(super) fn rejoin(options: &NodeOptions, router: &Router) -> Result<Participant> {
-    let (participant, hosts) = start_participant(options.clone())?;
+    let (participant, hosts) = start_participant(options.clone(), true)?;
     tokio::spawn(follow(router.clone(), hosts, router.endpoints()));
     Ok(participant)
 }

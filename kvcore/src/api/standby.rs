@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::drain::{Drainer, SharedDrain};
 use super::execution::runtime::block_sigpipe;
 use super::node::Node;
 use super::participant::Participant;
@@ -39,14 +40,24 @@ const LINGER: Duration = Duration::from_secs(2);
 /// The latest host, or why this participant could not become it.
 pub(super) type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
 
-pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant, Hosts)> {
+/// `inherited` is whether the store was opened before a fork.
+pub(super) fn start_participant(
+    mut options: NodeOptions,
+    inherited: bool,
+) -> Result<(Participant, Hosts)> {
     let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
     let node = Arc::<HostedNode>::default();
-    let hosted = node.clone();
+    let requests = Arc::new(SharedDrain::new(&options, inherited));
+    let handle = Drainer::of_shared_store(requests.clone());
+    let (hosted, drainer, registration) = (node.clone(), handle.clone(), handle.register());
     let run = move || {
         block_sigpipe();
         let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
-        match file.and_then(|file| Ok((SharedUsers::open(file.dir())?, file))) {
+        let opened = file.and_then(|file| {
+            let users = Arc::new(SharedUsers::open(file.dir())?);
+            requests.open(users.clone()).map(|()| (users, file))
+        });
+        match opened {
             Ok((users, file)) => {
                 options.data_dir = Some(file.dir().to_owned());
                 let (registers_as_user, initial_outcome) =
@@ -56,6 +67,8 @@ pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant
                     users,
                     options,
                     hosted,
+                    requests,
+                    drainer,
                     publish,
                     stopped,
                     registers_as_user,
@@ -65,15 +78,18 @@ pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant
             }
             Err(error) => drop(publish.send_replace(Some(Err(error)))),
         }
+        drop(registration);
     };
     let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
     let thread = thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
-    Ok((Participant { stop, thread, node }, hosts))
+    Ok((Participant { stop, thread, node, drainer: handle }, hosts))
 }
 
 struct Standby {
     file: SharedFile,
-    users: SharedUsers,
+    users: Arc<SharedUsers>,
+    requests: Arc<SharedDrain>,
+    drainer: Arc<Drainer>,
     options: NodeOptions,
     hosted: Arc<HostedNode>,
     publish: watch::Sender<Option<Result<SharedHost>>>,
@@ -114,6 +130,7 @@ impl Standby {
                 "the ephemeral node of the shared store was not drained: {error}"
             ));
         }
+        self.requests.close();
     }
 
     /// Hosts the node until the participant stops or yields, or finds the current host.
@@ -148,7 +165,7 @@ impl Standby {
         self.registers_as_user = self.options.has_network_settings();
         let hosted = self.hosted.provide(node.local(), || self.host(&node, with_key));
         let closed = if hosted.is_ok() && self.closes_last() {
-            self.drain(&node, Duration::MAX)
+            self.drain(&node, self.drainer.time_left())
         } else {
             node.stop(None)
         };
@@ -219,11 +236,14 @@ impl Standby {
     /// For a participant that has stopped: waits for the host's drain, or drains the node itself.
     fn drain_if_last(&self) -> Result<()> {
         self.users.exit();
-        let deadline = Instant::now() + self.options.drain_limit();
+        let deadline = Instant::now() + self.options.drain_limit().min(self.drainer.time_left());
         while self.registers_as_user && self.options.ephemeral && self.users.is_unused() {
             let left = deadline.saturating_duration_since(Instant::now());
             if self.file.try_acquire()? {
-                if self.users.outcome() == Some(HostOutcome::Drained) || !self.file.has_joined() {
+                if self.users.outcome() == Some(HostOutcome::Drained)
+                    || self.requests.is_drained()
+                    || !self.file.has_joined()
+                {
                     break;
                 }
                 let mut options = self.options.clone();
@@ -292,6 +312,11 @@ impl Standby {
     }
 
     fn stops_within(&self, time: Duration) -> bool {
-        self.stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+        self.requests.update();
+        let stops = self.stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
+        if stops {
+            self.requests.begin_close();
+        }
+        stops
     }
 }

@@ -314,6 +314,13 @@ pub enum Change {
         /// Its feature level.
         level: FeatureLevel,
     },
+    /// Records on which machine a member runs. Needs level 14.
+    SetMachine {
+        /// The member.
+        node: NodeId,
+        /// A hash of the kernel's boot id.
+        machine: u64,
+    },
 }
 
 /// The result of a [`Change`].

@@ -54,8 +54,10 @@ impl State {
         let with_key_groups = (with_scale, &self.key_groups);
         let with_quotas = (with_key_groups, &*self.quotas, self.last_backup_ms);
         let with_deploys = (with_quotas, &self.ephemeral, &self.backup);
+        let with_auto = (with_deploys, self.scale.auto_partitions);
         match self.level {
-            level::AUTO_PLACEMENT.. => encode(&(with_deploys, self.scale.auto_partitions), header),
+            level::MACHINES.. => encode(&(with_auto, &self.machines), header),
+            level::AUTO_PLACEMENT.. => encode(&with_auto, header),
             level::DEPLOYS.. => encode(&with_deploys, header),
             level::QUOTAS.. => encode(&with_quotas, header),
             level::KEY_GROUPS.. => encode(&with_key_groups, header),
@@ -77,17 +79,25 @@ impl State {
         // The oldest format lacks `State::bound`; the trailing 0 supplies an empty map.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
-                let (all, auto_partitions) = match level >= level::AUTO_PLACEMENT {
-                    true => parse(bytes, &[])?,
-                    false => (parse(bytes, &[])?, false),
+                let ((all, auto_partitions), machines) = match level {
+                    level::MACHINES.. => parse(bytes, &[])?,
+                    level::AUTO_PLACEMENT.. => (parse(bytes, &[])?, Default::default()),
+                    _ => ((parse(bytes, &[])?, false), Default::default()),
                 };
                 let (state, policy, scale, key_groups, quotas, last_backup_ms, ephemeral, backup) =
                     all;
                 let mut scale: Scale = scale;
                 scale.auto_partitions = auto_partitions;
                 let quotas = std::sync::Arc::new(quotas);
-                let state =
-                    State { key_groups, quotas, last_backup_ms, ephemeral, backup, ..state };
+                let state = State {
+                    key_groups,
+                    quotas,
+                    last_backup_ms,
+                    ephemeral,
+                    backup,
+                    machines,
+                    ..state
+                };
                 (state, policy, scale)
             }
             level::QUOTAS.. => {

@@ -83,6 +83,16 @@ impl State {
         Decision::Done
     }
 
+    pub(super) fn set_machine(&mut self, node: NodeId, machine: u64) -> Decision {
+        if !self.members.contains_key(&node) {
+            return self.non_member_result(node);
+        }
+        if self.machines.insert(node, machine) != Some(machine) {
+            self.bump_epoch();
+        }
+        Decision::Done
+    }
+
     pub(super) fn raise_level(&mut self, level: FeatureLevel, prepared: &[NodeId]) -> Decision {
         if level > self.level {
             if !self.members.keys().all(|node| prepared.contains(node)) {
@@ -182,6 +192,7 @@ impl State {
     /// dropped, unless their groups may already have applied them (see `State::bound`).
     fn remove_member(&mut self, node: NodeId) {
         self.members.remove(&node);
+        self.machines.remove(&node);
         let bound = &self.bound;
         self.moves
             .retain(|partition, step| bound.contains_key(partition) || !step.adds_replica_on(node));

@@ -63,6 +63,9 @@ pub struct State {
     /// The latest scheduled backup.
     #[serde(skip)]
     pub backup: BackupAttempt,
+    /// The machines of the members that have reported theirs. Stored last, from level 14 on.
+    #[serde(skip)]
+    pub(crate) machines: BTreeMap<NodeId, u64>,
 }
 
 impl State {
@@ -103,6 +106,11 @@ impl State {
     /// Whether a node is a member that is neither leaving nor dead.
     pub fn is_active(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(Member::is_active)
+    }
+
+    /// Whether two members are known to run on the same machine.
+    pub(crate) fn share_machine(&self, one: NodeId, other: NodeId) -> bool {
+        self.machines.get(&one).is_some_and(|machine| self.machines.get(&other) == Some(machine))
     }
 
     /// Whether a node has a replica of any partition, or is getting one.
@@ -241,6 +249,7 @@ impl State {
             Change::Reconfigure { node, zone, weight_milli, ephemeral } => {
                 self.reconfigure(node, zone, weight_milli, ephemeral)
             }
+            Change::SetMachine { node, machine } => self.set_machine(node, machine),
             Change::Assign { node, role } => self.assign(node, role),
             Change::CancelLeave { node } => self.cancel_leave(node),
             Change::RemoveEmpty { node } => self.remove_empty(node),

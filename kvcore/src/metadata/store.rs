@@ -101,6 +101,7 @@ pub fn write(state: &State, before: Option<&State>, batch: &mut Batch) -> Result
         last_backup_ms: state.last_backup_ms,
         ephemeral: state.ephemeral.clone(),
         backup: state.backup.clone(),
+        machines: state.machines.clone(),
         members: Default::default(),
         policy: Default::default(),
     };

@@ -59,6 +59,9 @@ pub(super) struct Host {
     pub(super) local_reads: LocalReadMetrics,
     confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
+    /// The replicas that run but do not serve. They stay here until they have stopped, because the task that stops them
+    /// may be cancelled.
+    to_stop: Mutex<BTreeMap<ReplicaId, Arc<Replica>>>,
     /// Whether the data of removed replicas awaits deletion.
     needs_cleanup: AtomicBool,
     /// The progress of the splits here, by their ids.
@@ -95,6 +98,7 @@ impl Host {
             corruption,
             wakeup: Notify::new(),
             replicas: RwLock::default(),
+            to_stop: Mutex::default(),
             needs_cleanup: AtomicBool::new(false),
             splits: Mutex::default(),
             sizes: Mutex::default(),
@@ -217,7 +221,7 @@ impl Host {
                 return Ok(());
             }
             self.replicas.write().remove(&partition);
-            running.stop().await;
+            self.stop_replicas([running.clone()]).await;
             if wanted != Some(running.id()) {
                 self.needs_cleanup.store(true, Ordering::Release);
             }
@@ -251,17 +255,22 @@ impl Host {
                 self.record_read_failure(partition, replica, &error);
                 return Err(error);
             }
-            started => started?,
+            started => Arc::new(started?),
         };
         // A partition starts with the single replica placed at bootstrap; later ones learn the membership from
         // their peers. Moves in flight are ignored: they may start before an interrupted bootstrap gets here.
         let placed = state.table.assignment(partition).map(|placed| placed.replicas.as_slice());
         let alone = matches!(placed, Some([only]) if only.id == replica);
         if alone {
-            started.bootstrap(self.node).await?;
+            self.to_stop.lock().insert(replica, started.clone());
+            if let Err(error) = started.bootstrap(self.node).await {
+                self.stop_replicas([started]).await;
+                return Err(error);
+            }
+            self.to_stop.lock().remove(&replica);
         }
         started.raise_level(state.level);
-        self.replicas.write().insert(partition, Arc::new(started));
+        self.replicas.write().insert(partition, started);
         Ok(())
     }
 
@@ -394,8 +403,16 @@ impl Host {
         busy
     }
 
+    /// Stops all replicas. If it is cancelled, the next call finishes the work.
     pub(super) async fn stop(&self) {
         let replicas = std::mem::take(&mut *self.replicas.write());
-        futures::future::join_all(replicas.values().map(|replica| replica.stop())).await;
+        self.stop_replicas(replicas.into_values()).await;
+    }
+
+    async fn stop_replicas(&self, more: impl IntoIterator<Item = Arc<Replica>>) {
+        self.to_stop.lock().extend(more.into_iter().map(|replica| (replica.id(), replica)));
+        let all = self.to_stop.lock().clone();
+        futures::future::join_all(all.values().map(|replica| replica.stop())).await;
+        self.to_stop.lock().retain(|id, _| !all.contains_key(id));
     }
 }

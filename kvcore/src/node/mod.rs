@@ -48,8 +48,10 @@ pub use admin::status::{MemberStatus, Report, Status};
 pub use admin::upgrade::{MemberLevel, UpgradeStatus};
 pub use compaction::CompactionStatus;
 pub use context::Departure;
+pub(crate) use lifecycle::drain::Drain;
 pub use lifecycle::running::Node;
 pub(crate) use lifecycle::supervisor::{Current, Supervisor};
+pub(crate) use lifecycle::waiting::Waiting;
 pub use offline::restore::restore;
 #[cfg(feature = "rocksdb")]
 pub use offline::salvage::{DoubtfulTransaction, Salvage, SalvageReport, SalvagedGroup, Survival};
@@ -60,6 +62,7 @@ pub use service::operator::locks::{LockInfo, LockList};
 pub use service::operator::quotas::{QuotaList, RateQuota, SizeQuota};
 pub use service::operator::top::{BusyCaller, BusyKey, Top};
 pub use service::operator::usage::{PrefixUsage, Usage};
+pub(crate) use storage::drain_file::{DrainFile, DrainReport, DrainStatus};
 pub(crate) use storage::has_single_file_state;
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};

@@ -12,7 +12,7 @@
 //! 2. A missing replica goes to the first node with spare capacity, in the partition's order on the
 //!    [`Ring`] (`ring`). Capacity is 1.05 times the fair share (`load`): consistent hashing with
 //!    bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016). A partition's replicas go to distinct
-//!    failure zones while unused zones remain, even if that exceeds the bound.
+//!    failure zones while unused zones remain, and then to distinct machines, even if that exceeds the bound.
 //! 3. While a node is below 0.95 times its share or above its bound, the least loaded node takes a
 //!    replica from the most loaded (`balance`). A new node gets its data in this step, and no more
 //!    than it needs.
@@ -44,6 +44,7 @@ pub use plan::{Step, plan};
 pub use ring::{Ring, Weighted};
 pub use skew::{Shift, rebalance_candidates};
 pub use table::{Assignment, Replica, Table};
+pub(crate) use target::target_on_machines;
 pub use target::{Goal, Target, target, target_avoiding};
 
 // Released name.

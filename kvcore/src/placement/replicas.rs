@@ -1,5 +1,7 @@
 //! Assigns each partition's replicas to nodes.
 
+use itertools::Itertools;
+
 use super::balance::{Transferable, balance};
 use super::load::{Loads, Rounding};
 use super::ring::{NodeIndex, Weighted};
@@ -10,6 +12,7 @@ use super::share::replica_shares;
 pub(super) fn assign(
     mut held: Vec<Vec<NodeIndex>>,
     members: &[&Weighted],
+    machines: Option<Vec<u64>>,
     orders: &[Vec<NodeIndex>],
     copies: usize,
 ) -> Vec<Vec<NodeIndex>> {
@@ -20,11 +23,15 @@ pub(super) fn assign(
         nodes.dedup();
         nodes.iter().for_each(|node| loads.add(*node));
     }
-    let mut replicas = Replicas { nodes: held, orders, zones: Zones::of(members) };
+    let mut replicas = Replicas { nodes: held, orders, domains: Domains::of(members, machines) };
     replicas.drop_excess(&mut loads, copies);
     replicas.fill_gaps(&mut loads, copies);
-    replicas.spread_zones(&mut loads);
+    replicas.spread(&mut loads);
     balance(&mut loads, &mut replicas);
+    // Where a machine is in several zones, balancing can make a better spread possible.
+    while replicas.spread(&mut loads) {
+        balance(&mut loads, &mut replicas);
+    }
     for nodes in &mut replicas.nodes {
         nodes.sort_unstable();
     }
@@ -36,16 +43,18 @@ struct Replicas<'a> {
     nodes: Vec<Vec<NodeIndex>>,
     /// For each partition, all members in its ring order.
     orders: &'a [Vec<NodeIndex>],
-    zones: Zones,
+    domains: Domains,
 }
 
 impl Replicas<'_> {
-    /// Removes replicas beyond `copies`, from the most loaded nodes first, preserving zone diversity.
+    /// Removes replicas beyond `copies`, from the most loaded nodes first, preserving their spread.
     fn drop_excess(&mut self, loads: &mut Loads, copies: usize) {
         for nodes in &mut self.nodes {
             while nodes.len() > copies {
-                let sharing_a_zone = self.zones.sharing_a_zone(nodes);
-                let from = if sharing_a_zone.is_empty() { nodes.clone() } else { sharing_a_zone };
+                let from = nodes
+                    .iter()
+                    .copied()
+                    .max_set_by_key(|it| self.domains.overlap(*it, nodes, *it));
                 let Some(node) = loads.heaviest(from) else { break };
                 nodes.retain(|held| *held != node);
                 loads.remove(node);
@@ -58,41 +67,46 @@ impl Replicas<'_> {
         for (nodes, order) in self.nodes.iter_mut().zip(self.orders) {
             while nodes.len() < copies {
                 let others = order.iter().copied().filter(|node| !nodes.contains(node));
-                let fresh = first_with_capacity(loads, self.zones.in_unused_zones(nodes, order));
-                let Some(node) = fresh.or_else(|| first_with_capacity(loads, others)) else {
-                    break;
-                };
+                let best = self.domains.least_overlapping(others, nodes, NodeIndex::MAX);
+                let Some(node) = first_with_capacity(loads, best) else { break };
                 nodes.push(node);
                 loads.add(node);
             }
         }
     }
 
-    /// Moves replicas out of zones that hold several of one partition into zones that hold none.
-    /// Needed only after zones are added or changed, because `fill_gaps` follows the same rule.
-    fn spread_zones(&mut self, loads: &mut Loads) {
+    /// Moves replicas out of zones and machines that hold several of one partition, and returns whether any has moved.
+    /// Needed only after those are added or changed, because `fill_gaps` follows the same rule.
+    fn spread(&mut self, loads: &mut Loads) -> bool {
+        let (domains, mut moved) = (&self.domains, false);
         for (nodes, order) in self.nodes.iter_mut().zip(self.orders) {
-            while let Some(donor) = loads.heaviest(self.zones.sharing_a_zone(nodes)) {
-                let fresh = first_with_capacity(loads, self.zones.in_unused_zones(nodes, order));
-                let Some(recipient) = fresh else { break };
+            loop {
+                let own = |donor: NodeIndex| domains.overlap(donor, nodes, donor);
+                let others = || order.iter().copied().filter(|node| !nodes.contains(node));
+                let donors = nodes.iter().copied().filter(|&donor| {
+                    own(donor) != NONE
+                        && others().any(|it| domains.overlap(it, nodes, donor) < own(donor))
+                });
+                let Some(donor) = loads.heaviest(donors.max_set_by_key(|it| own(*it))) else {
+                    break;
+                };
+                let best = domains.least_overlapping(others(), nodes, donor);
+                let Some(recipient) = first_with_capacity(loads, best) else { break };
                 replace(nodes, recipient, donor);
                 loads.add(recipient);
                 loads.remove(donor);
+                moved = true;
             }
         }
+        moved
     }
 
-    /// Whether `recipient` can replace `donor` in `nodes` without duplicating a node or reducing zone diversity.
+    /// Whether `recipient` can replace `donor` in `nodes` without duplicating a node or reducing the spread.
     fn may_take(&self, nodes: &[NodeIndex], recipient: NodeIndex, donor: NodeIndex) -> bool {
-        if !nodes.contains(&donor) || nodes.contains(&recipient) {
-            return false;
-        }
-        let (to, from) = (self.zones.of_node(recipient), self.zones.of_node(donor));
-        let held = |zone| {
-            let mut others = nodes.iter().filter(|node| **node != donor);
-            others.any(|node| self.zones.of_node(*node) == zone)
-        };
-        to == from || !held(to) || held(from)
+        nodes.contains(&donor)
+            && !nodes.contains(&recipient)
+            && self.domains.overlap(recipient, nodes, donor)
+                <= self.domains.overlap(donor, nodes, donor)
     }
 }
 
@@ -131,36 +145,43 @@ fn first_with_capacity(
     first.or_else(|| loads.lightest(nodes))
 }
 
-/// The zone of every member, as a number.
-struct Zones(Vec<usize>);
+/// Whether a replica shares its zone with another, and whether its machine. Less is better.
+type Overlap = (bool, bool);
+const NONE: Overlap = (false, false);
 
-impl Zones {
-    fn of(members: &[&Weighted]) -> Zones {
+/// The failure domains of every member, as numbers.
+struct Domains {
+    zones: Vec<usize>,
+    /// `None` if they make no difference.
+    machines: Option<Vec<u64>>,
+}
+
+impl Domains {
+    fn of(members: &[&Weighted], machines: Option<Vec<u64>>) -> Domains {
         let mut known: Vec<_> = members.iter().map(|member| member.zone()).collect();
         known.sort_unstable();
         let zone = |member: &&Weighted| known.partition_point(|zone| *zone < member.zone());
-        Zones(members.iter().map(zone).collect())
+        let machines = machines.filter(|all| !all.iter().all_equal());
+        Domains { zones: members.iter().map(zone).collect(), machines }
     }
 
-    fn of_node(&self, node: NodeIndex) -> Option<usize> {
-        self.0.get(node).copied()
+    /// The overlap of `node` with `nodes`, apart from `ignored`.
+    fn overlap(&self, node: NodeIndex, nodes: &[NodeIndex], ignored: NodeIndex) -> Overlap {
+        let others = || nodes.iter().copied().filter(|other| *other != ignored);
+        let machine = |all: &Vec<u64>| others().any(|other| all.get(other) == all.get(node));
+        let zone = others().any(|other| self.zones.get(other) == self.zones.get(node));
+        (zone, self.machines.as_ref().is_some_and(machine))
     }
 
-    /// The nodes that share a zone with another of `nodes`.
-    fn sharing_a_zone(&self, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
-        let same = |left, right| self.of_node(left) == self.of_node(right);
-        let several =
-            |node: &NodeIndex| nodes.iter().any(|other| other != node && same(*other, *node));
-        nodes.iter().copied().filter(several).collect()
-    }
-
-    /// The nodes of `order` in zones that `nodes` do not use.
-    fn in_unused_zones<'a>(
-        &'a self,
-        nodes: &'a [NodeIndex],
-        order: &'a [NodeIndex],
-    ) -> impl Iterator<Item = NodeIndex> + Clone + 'a {
-        let is_used = |zone| nodes.iter().any(|node| self.of_node(*node) == zone);
-        order.iter().copied().filter(move |node| !is_used(self.of_node(*node)))
+    /// The candidates with the least such overlap, in their order.
+    fn least_overlapping(
+        &self,
+        candidates: impl Iterator<Item = NodeIndex> + Clone,
+        nodes: &[NodeIndex],
+        ignored: NodeIndex,
+    ) -> impl Iterator<Item = NodeIndex> + Clone {
+        let overlap = move |node| self.overlap(node, nodes, ignored);
+        let least = candidates.clone().map(overlap).take_while_inclusive(|it| *it != NONE).min();
+        candidates.filter(move |node| Some(overlap(*node)) == least)
     }
 }

@@ -54,6 +54,27 @@ pub fn target_avoiding(
     vnodes: u32,
     avoids: &dyn Fn(usize, NodeId) -> bool,
 ) -> Target {
+    target_on_machines(
+        current,
+        preferred,
+        members,
+        &BTreeMap::new(),
+        replication_factor,
+        vnodes,
+        avoids,
+    )
+}
+
+/// As [`target_avoiding`], and within the zones it prefers distinct `machines`, if those of all members are known.
+pub(crate) fn target_on_machines(
+    current: &[Vec<NodeId>],
+    preferred: &[Option<NodeId>],
+    members: &[Weighted],
+    machines: &BTreeMap<NodeId, u64>,
+    replication_factor: u8,
+    vnodes: u32,
+    avoids: &dyn Fn(usize, NodeId) -> bool,
+) -> Target {
     let mut by_node = BTreeMap::new();
     for member in members {
         by_node.entry(member.node).or_insert(member);
@@ -67,7 +88,8 @@ pub fn target_avoiding(
     let orders =
         Ring::new(&ring, vnodes, u16::try_from(current.len()).unwrap_or(u16::MAX)).index_orders();
     let held = current.iter().map(|nodes| nodes.iter().filter_map(index).collect()).collect();
-    let nodes = replicas::assign(held, &members, &orders, copies);
+    let machines = members.iter().map(|member| machines.get(&member.node).copied()).collect();
+    let nodes = replicas::assign(held, &members, machines, &orders, copies);
     let led = preferred.iter().map(|leader| leader.as_ref().and_then(index));
     let candidates = nodes.iter().enumerate().map(|(partition, all)| {
         let mut allowed = all.clone();

@@ -555,3 +555,24 @@ proptest! {
         cluster.check();
     }
 }
+
+#[test]
+fn replicas_are_spread_over_zones_and_then_over_machines() {
+    let machines = BTreeMap::from_iter((0..9).map(|node| (NodeId(node), node / 3)));
+    for zones in [["", "", ""], ["a", "a", "a"], ["a", "a", "b"]] {
+        let members =
+            Vec::from_iter((0..9).map(|node| member(node, 1000, zones[node as usize / 3])));
+        let place = |held: &[Vec<NodeId>], machines| {
+            let goals = target_on_machines(held, &[], &members, machines, 3, 64, &|_, _| false);
+            Vec::from_iter(goals.partitions.into_iter().map(|goal| goal.nodes))
+        };
+        let is_spread = |nodes: &Vec<NodeId>| nodes.iter().map(|it| machines[it]).eq(0..3);
+        let (empty, unknown) = (vec![Vec::new(); 32], BTreeMap::new());
+        let before = place(&empty, &unknown);
+        assert!(!before.iter().all(is_spread));
+        for after in [place(&empty, &machines), place(&before, &machines)] {
+            assert!(after.iter().all(is_spread), "{zones:?}: {after:?}");
+            assert_eq!(place(&after, &machines), after);
+        }
+    }
+}

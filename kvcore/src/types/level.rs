@@ -49,8 +49,11 @@ pub const AUTO_PLACEMENT: FeatureLevel = 13;
 /// Followers may hold read leases. A leader can no longer restart with a version that would ignore them.
 pub const LOCAL_READS: FeatureLevel = AUTO_PLACEMENT;
 
+/// The metadata records each member's machine, and replicas avoid sharing one.
+pub(crate) const MACHINES: FeatureLevel = 14;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = AUTO_PLACEMENT;
+pub const SUPPORTED: FeatureLevel = MACHINES;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

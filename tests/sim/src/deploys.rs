@@ -1,7 +1,7 @@
 //! A service's instances under a deployment tool that uses only a probe, SIGTERM and SIGKILL, and deletes each old disk.
 //!
 //! Odd seeds use ephemeral nodes. Even seeds use ordinary ones, where each old instance exits before the next new one starts.
-//! Every third seed has `partitions="auto"`, and splits during its last two events.
+//! Every third seed has `partitions="auto"`, and splits during its third and fourth event.
 
 use std::thread;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::{Callers, connect};
-use crate::machine::{self, HostId};
+use crate::machine::{self, HostId, Link};
 use crate::nodes::{NodeSlot, address};
 use crate::scaling::Scaling;
 use crate::scenario::{RECOVERY_TIMEOUT, SeedReport, final_reads, node_healthy, wait, wait_until};
@@ -20,6 +20,7 @@ use crate::{Options, checks};
 
 /// Few enough for addresses to be used again.
 const HOSTS: usize = 12;
+/// Ephemeral nodes get one more: drains with a pause or a cut.
 const EVENTS: usize = 4;
 /// Between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(30);
@@ -34,11 +35,14 @@ const FOR_ALL: [Event; 5] = [
     ("crash loop of a replacement", Service::crash_loop),
     ("restart in place", Service::restart),
 ];
-const FOR_EPHEMERAL: [Event; 4] = [
+const FOR_EPHEMERAL: [Event; 7] = [
     ("blue-green", Service::blue_green),
     ("scale out and in", Service::scale),
     ("kill during a drain", Service::kill_during_drain),
     ("full stop", Service::full_stop),
+    ("pause or cut during drains", Service::interrupted_drains),
+    ("kill after a drain among silent members", Service::kill_after_silence),
+    ("deletion of all instances", Service::delete_all),
 ];
 
 /// The names of all events.
@@ -76,12 +80,15 @@ pub fn run(seed: u64, _: &Options, report: &mut SeedReport) -> Outcome {
     let callers = Callers::start(2, &endpoints, seed, scaling);
     let events = Vec::from_iter(FOR_ALL.iter().chain(FOR_EPHEMERAL.iter().filter(|_| ephemeral)));
     let mut history = Vec::new();
-    for nth in 0..EVENTS {
-        let (name, event) =
-            if nth == 1 { FOR_ALL[0] } else { **events.choose(&mut service.random).unwrap() };
+    for nth in 0..EVENTS + usize::from(ephemeral) {
+        let (name, event) = match nth {
+            1 => FOR_ALL[0],
+            EVENTS => FOR_EPHEMERAL[4],
+            _ => **events.choose(&mut service.random).unwrap(),
+        };
         history.push((name, machine::elapsed().as_secs()));
         *report.faults.entry(name.into()).or_default() += 1;
-        if auto && nth >= 2 {
+        if auto && (2..EVENTS).contains(&nth) {
             let split = || client.split(PartitionId(nth as u16 - 2), CallOptions::default()).wait();
             wait(RECOVERY_TIMEOUT, || split().map_err(|it| it.to_string()))?;
         }
@@ -118,12 +125,23 @@ impl Service {
             .collect()
     }
 
-    /// Starts instances with empty disks.
-    fn add(&mut self, count: usize) {
+    /// The unused hosts, in random order.
+    fn free(&mut self) -> Vec<HostId> {
         let mut free = Vec::from_iter((1..=HOSTS).filter(|host| !self.hosts().contains(host)));
         free.shuffle(&mut self.random);
-        let all = [&self.hosts(), &free[..count]].concat();
-        for host in &free[..count] {
+        free
+    }
+
+    /// Starts instances with empty disks.
+    fn add(&mut self, count: usize) {
+        let free = self.free();
+        self.add_on(&free[..count], &[]);
+    }
+
+    /// Their `join` also has the hosts that will start `later`.
+    fn add_on(&mut self, hosts: &[HostId], later: &[HostId]) {
+        let all = [&self.hosts(), hosts, later].concat();
+        for host in hosts {
             let mut slot = NodeSlot::new(*host, None);
             (slot.ephemeral, slot.bootstrap_expect) = (self.ephemeral, Some(3));
             slot.zone = self.zoned.then(|| (host % 3).to_string());
@@ -156,9 +174,14 @@ impl Service {
         })
     }
 
+    /// Half of the ephemeral instances only drain, and are killed as soon as that returns.
     fn terminate(&mut self, nth: usize) {
         let slot = self.running.remove(nth);
-        slot.close();
+        if self.ephemeral && self.random.random() {
+            slot.drain()
+        } else {
+            slot.close()
+        }
         self.stopping.push((slot, machine::elapsed()));
     }
 
@@ -276,6 +299,74 @@ impl Service {
         self.terminate(0);
         self.pause();
         self.running.remove(self.random.random_range(0..4)).wipe();
+        Ok(())
+    }
+
+    /// Pauses the hosts, or cuts them off from the others.
+    fn silence(&mut self, hosts: &[HostId]) {
+        if self.random.random() {
+            return hosts.iter().for_each(|host| machine::pause(*host));
+        }
+        for other in (1..=HOSTS).filter(|other| !hosts.contains(other)) {
+            for host in hosts {
+                machine::link(*host, other, Link::cut());
+                machine::link(other, *host, Link::cut());
+            }
+        }
+    }
+
+    /// Old instances drain while the new ones, or any others, are silent for up to half of the drain timeout.
+    fn interrupted_drains(&mut self) -> Outcome {
+        let count = self.random.random_range(1..=3);
+        self.add(count);
+        self.ready()?;
+        let mut hosts = self.hosts();
+        if self.random.random() {
+            hosts.shuffle(&mut self.random);
+        }
+        let silent = &hosts[self.random.random_range(2..=3)..];
+        if self.random.random() {
+            self.silence(silent);
+            self.pause();
+            (0..count).for_each(|_| self.terminate(0));
+        } else {
+            (0..count).for_each(|_| self.terminate(0));
+            thread::sleep(Duration::from_millis(self.random.random_range(0..500)));
+            self.silence(silent);
+        }
+        thread::sleep(Duration::from_millis(self.random.random_range(1000..12_000)));
+        self.reap();
+        machine::heal();
+        Ok(())
+    }
+
+    /// One instance drains while three of five are silent, and the fifth is killed as they return.
+    fn kill_after_silence(&mut self) -> Outcome {
+        self.add(2);
+        self.ready()?;
+        self.silence(&self.hosts()[2..]);
+        thread::sleep(Duration::from_secs(3));
+        self.terminate(0);
+        thread::sleep(Duration::from_secs(10));
+        self.reap();
+        self.running.remove(0).wipe();
+        machine::heal();
+        Ok(())
+    }
+
+    /// All stop at once, and their replacements start later. A deploy first puts those into `join`.
+    fn delete_all(&mut self) -> Outcome {
+        wait_until(RECOVERY_TIMEOUT, "a dead member remains", || {
+            let client = self.running[0].node().and_then(|node| node.client().ok());
+            client.is_some_and(|it| it.members().wait().is_ok_and(|members| members.len() == 3))
+        })?;
+        let free = self.free();
+        self.add_on(&free[..3], &free[3..6]);
+        self.ready()?;
+        (0..6).for_each(|_| self.terminate(0));
+        thread::sleep(Duration::from_millis(self.random.random_range(0..15_000)));
+        self.reap();
+        self.add_on(&free[3..6], &[]);
         Ok(())
     }
 

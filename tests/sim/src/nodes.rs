@@ -223,6 +223,16 @@ impl NodeSlot {
         std::mem::forget(std::mem::replace(&mut *self.state(), NodeState::Down));
     }
 
+    /// Starts a drain, after which the node counts as down although it was never closed. Does not wait.
+    pub fn drain(&self) {
+        let (state, node) = (self.state.clone(), self.node());
+        machine::spawn_on(self.host, move || {
+            let drained = node.map_or(Ok(()), |node| node.drain().wait());
+            let exited = NodeState::Exited(drained.err());
+            std::mem::forget(std::mem::replace(&mut *state.lock().unwrap(), exited));
+        });
+    }
+
     /// Starts a graceful shutdown. Does not wait.
     pub fn close(&self) {
         let (state, node) = (self.state.clone(), self.node());

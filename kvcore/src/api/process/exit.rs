@@ -3,13 +3,39 @@
 //! `scripts/rocksdb.sh` removes those destructors, but a dependent crate cannot pass flags to the `rocksdb` crate's own
 //! build. There, an exit with an open database flushes the C streams and ends with its status. Handlers that were
 //! registered after the first open have run by then, and earlier ones are skipped. Only glibc gives a handler the status.
+//!
+//! [`call_last`] runs a check when the host can no longer close anything.
 
 use std::ffi::{c_int, c_void};
+use std::sync::OnceLock;
 
 #[cfg(feature = "rocksdb")]
 use crate::engine::rocks::threads;
 
 type Handler = extern "C" fn(c_int, *mut c_void);
+
+static LAST: OnceLock<fn()> = OnceLock::new();
+
+// SAFETY: the section holds pointers to functions without arguments. The priority puts it after those without one.
+#[cfg_attr(target_os = "linux", unsafe(link_section = ".fini_array.00101"))]
+#[used]
+static DESTRUCTOR: extern "C" fn() = run_last;
+
+/// Calls one function at exit: on Linux after all exit handlers, elsewhere after those that are registered later.
+pub(in crate::api) fn call_last(function: fn()) {
+    // The reference makes a static link include the section.
+    let destructor = *std::hint::black_box(&DESTRUCTOR);
+    if LAST.set(function).is_ok() && !cfg!(target_os = "linux") {
+        // SAFETY: the handler belongs to this library, which is never unloaded.
+        unsafe { libc::atexit(destructor) };
+    }
+}
+
+extern "C" fn run_last() {
+    if let Some(function) = LAST.get() {
+        std::panic::catch_unwind(function).unwrap_or(());
+    }
+}
 
 /// Makes it safe to exit with an open database. Call it before opening one.
 pub(in crate::api) fn install_handler() {
@@ -53,6 +79,7 @@ fn register(handler: Handler) {
 fn register(_: Handler) {}
 
 extern "C" fn end(status: c_int, _argument: *mut c_void) {
+    run_last();
     // SAFETY: a null stream means all of them, and `_exit` takes any status.
     unsafe {
         libc::fflush(std::ptr::null_mut());

@@ -52,7 +52,7 @@ pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId>
 }
 
 /// Formats a labelled list of partitions; `None` if it is empty.
-pub(super) fn list(
+pub(crate) fn list(
     label: &str,
     mut partitions: impl Iterator<Item = PartitionId>,
 ) -> Option<String> {

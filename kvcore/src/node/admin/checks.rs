@@ -157,9 +157,10 @@ pub(crate) async fn check(
         pongs.values().flat_map(|pong| pong.current.iter().copied().map(ReplicaId)).collect();
     let restoring = host.replicas().iter().find_map(|replica| replica.check_restored().err());
     problems.extend(restoring.map(|error| error.to_string()));
+    let is_unused = |node| (state.is_spare(node) || state.is_draining(node)) && !state.holds(node);
     for member in state.active() {
         let problem = match pongs.get(&member.node) {
-            None if state.is_spare(member.node) && !state.holds(member.node) => continue,
+            None if is_unused(member.node) => continue,
             None => describe_unresponsive(&state, &voting, &pongs, member.node),
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",

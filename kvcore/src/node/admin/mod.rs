@@ -211,6 +211,7 @@ impl WhatIf {
             let taken = |node| state.members.contains_key(&node) || names.contains_key(&node);
             let node = (1..).map(NodeId).find(|node| !taken(*node)).unwrap_or_default();
             names.insert(node, format!("new-{}", number + 1));
+            assumed.machines.insert(node, node.0);
             assumed.members.insert(
                 node,
                 Member {

@@ -3,6 +3,7 @@
 //! The status page shows them without authentication, so they contain no prefix, user or file name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -74,6 +75,13 @@ impl Voters {
         let (count, zone) = zones.sorted().dedup_with_count().max()?;
         (count > 1 && count * 2 >= self.replicas.len()).then_some(zone)
     }
+
+    /// Voters on one machine whose loss would break the quorum.
+    fn on_critical_machine(&self, state: &State) -> Option<Vec<NodeId>> {
+        let nodes = || self.replicas.iter().map(|it| it.node).sorted();
+        let beside = |node| Vec::from_iter(nodes().filter(|it| state.share_machine(*it, node)));
+        nodes().map(beside).find(|it| it.len() > 1 && it.len() * 2 >= self.replicas.len())
+    }
 }
 
 /// One sentence for each risk, with its remedy.
@@ -91,6 +99,7 @@ pub(super) fn warnings(
             names(&groups)
         ));
     }
+    warnings.extend(shared_machine(state, &groups));
     let pairs = pongs.keys().copied().array_combinations();
     let mut cut = pairs.filter(|&[one, other]| !Links(pongs).are_connected(one, other));
     if let Some([one, other]) = cut.next() {
@@ -116,6 +125,25 @@ pub(super) fn member_warnings(
     let risks = pongs.get(&member.node).and_then(|pong| pong.risks.as_ref());
     let named = |risk| format!("node {} at {} {risk}", member.node, member.address);
     risks.into_iter().flat_map(describe).map(named)
+}
+
+/// A cluster that uses only one machine's loopback addresses is meant to run there.
+fn shared_machine(state: &State, groups: &[Voters]) -> Option<String> {
+    let loopback = |it: &Member| {
+        it.address.starts_with("localhost:")
+            || it.address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+    };
+    if state.machines.values().all_equal() && state.members.values().all(loopback) {
+        return None;
+    }
+    let nodes = groups.iter().find_map(|group| group.on_critical_machine(state))?;
+    let exposed =
+        Vec::from_iter(groups.iter().filter(|it| it.on_critical_machine(state).is_some()));
+    Some(format!(
+        "the loss of one machine, such as that of nodes {}, would leave no quorum for {}; spread the nodes over at least three machines",
+        nodes.iter().join(" and "),
+        names(&exposed)
+    ))
 }
 
 fn ignored_leader_zone(state: &State, pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {

@@ -80,3 +80,17 @@ fn the_risks_of_a_node_are_reported_with_its_address() {
     assert_one(&with(Risks { quota_refused: true, ..Risks::default() }), &["distkv quota list"]);
     assert_one(&with(Risks { metadata_corrupt: true, ..Risks::default() }), &["--rebuild"]);
 }
+
+#[test]
+fn machine_is_reported_if_its_loss_breaks_a_quorum_except_on_a_laptop() {
+    let placed = |machines: [u64; 3], address: &str| {
+        let mut cluster = Cluster::new(3, &[1, 2, 3]);
+        cluster.state.machines = (1..).map(NodeId).zip(machines).collect();
+        cluster.state.members.values_mut().for_each(|it| it.address = address.into());
+        cluster
+    };
+    assert_eq!(warnings_of(&placed([1, 2, 3], "10.0.0.1:1")), [""; 0]);
+    assert_eq!(warnings_of(&placed([1, 1, 1], "127.0.0.1:1")), [""; 0]);
+    assert_one(&placed([1, 1, 1], "10.0.0.1:1"), &["three machines"]);
+    assert_one(&placed([1, 2, 1], "10.0.0.1:1"), &[&format!("{} and {},", NodeId(1), NodeId(3))]);
+}

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -45,6 +46,7 @@ pub(crate) struct NodeHealth {
     pub(crate) newcomer: bool,
     pub(crate) leaving: bool,
     pub(crate) closing: bool,
+    pub(crate) awaits_members: bool,
     pub(crate) drain_bytes: Option<u64>,
     pub(crate) cpu: message::CpuLoad,
     pub(crate) round_trips: Vec<message::RoundTrip>,
@@ -92,6 +94,12 @@ impl ClusterView {
                 Err(Error::not_serving("it has not loaded the cluster metadata yet; retry later"))
             }
         }
+    }
+
+    /// Whether this node was told to leave for good. One that drains stays a member until it closes.
+    pub(crate) fn is_told_to_leave(&self, state: &State) -> bool {
+        state.members.get(&self.node).is_some_and(|me| me.leaving)
+            && !self.process.draining.load(Ordering::Relaxed)
     }
 
     /// The other members that report a stalled disk.

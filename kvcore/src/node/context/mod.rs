@@ -25,7 +25,7 @@ pub(super) use self::cluster_view::{ClusterView, NodeHealth};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
-pub(super) use self::process_state::ProcessState;
+pub(super) use self::process_state::{DRAIN_RATE, ProcessState};
 pub(super) use self::round_trips::NEAR;
 use super::compaction::Compaction;
 use super::host::Host;

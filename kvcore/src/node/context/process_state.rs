@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::types::config::NodeOptions;
 
 /// The bytes per second that a drain is assumed to reach, also when a partition's replicas all drain at once.
-const DRAIN_RATE: f64 = 20.0 * 1024.0 * 1024.0;
+pub(crate) const DRAIN_RATE: u64 = 20 * 1024 * 1024;
 
 /// Facts about this run of the node. They are not stored, and reach other members in ping replies.
 pub(crate) struct ProcessState {
@@ -18,6 +18,10 @@ pub(crate) struct ProcessState {
     /// It started without replicas and is not ready yet.
     pub(crate) newcomer: AtomicBool,
     pub(crate) closing: AtomicBool,
+    /// If the metadata says that it is leaving, that comes from a drain of this run or the last, not from an operator.
+    pub(crate) draining: AtomicBool,
+    /// Members that have gone silent may return, and a drain has the time to wait for them.
+    pub(crate) awaits_members: AtomicBool,
     /// For an ephemeral node, the bytes that it can move away within its drain timeout.
     pub(crate) drain_bytes: Option<u64>,
     /// It has a directory for scheduled backups.
@@ -31,12 +35,14 @@ pub(crate) struct ProcessState {
 
 impl ProcessState {
     pub(crate) fn new(options: &NodeOptions, first_start: bool) -> ProcessState {
-        let drain_bytes = (options.drain_limit().as_secs_f64() * DRAIN_RATE) as u64;
+        let drain_bytes = (options.drain_limit().as_secs_f64() * DRAIN_RATE as f64) as u64;
         ProcessState {
             started: Instant::now(),
             first_start,
             newcomer: AtomicBool::new(false),
             closing: AtomicBool::new(false),
+            draining: AtomicBool::new(options.ephemeral && !first_start),
+            awaits_members: AtomicBool::new(false),
             drain_bytes: options.ephemeral.then_some(drain_bytes),
             sees_other_cluster: AtomicBool::new(false),
             backup_seen: Mutex::default(),

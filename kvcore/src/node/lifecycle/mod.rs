@@ -1,9 +1,11 @@
 //! Start-up, bootstrap, readiness and shutdown.
 //!
 //! - `start` starts the node, `running` stops it, `tasks` starts its background tasks, and `storage` closes its storage.
-//! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds.
+//! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds and `other_services` does not exclude.
+//! - `waiting` reports what a start waits for.
 //! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
-//! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and runs `drain` before stopping it.
+//! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and has it drain before it stops.
+//! - `drain` moves the replicas of an ephemeral node away.
 //! - `readiness` decides when the node has started and when it is ready.
 //! - `incarnation` detects rolled-back data directories and duplicate node ids.
 //! - `rebuild` replaces a member whose directory is rolled back or corrupt.
@@ -12,9 +14,10 @@
 mod backups;
 pub(super) mod bootstrap;
 mod discovery;
-mod drain;
+pub(super) mod drain;
 pub(super) mod incarnation;
 mod listen;
+mod other_services;
 pub(super) mod readiness;
 mod rebuild;
 pub(super) mod removal;
@@ -24,3 +27,4 @@ mod start;
 mod storage;
 pub(super) mod supervisor;
 mod tasks;
+pub(super) mod waiting;

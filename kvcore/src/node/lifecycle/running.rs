@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -28,6 +29,26 @@ pub struct Node {
     pub(super) tasks: JoinSet<()>,
     // Dropped last, so that the next user of the directory finds all files written and closed.
     pub(super) directory: Option<Arc<Directory>>,
+}
+
+/// Holds a node for a task that may be cancelled while it starts or stops it.
+#[derive(Default)]
+pub(super) struct Slot {
+    pub(super) node: Option<Node>,
+    stopping: Option<BoxFuture<'static, Result<()>>>,
+}
+
+impl Slot {
+    /// Stops the node, or finishes a stop that was cancelled.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        if let Some(node) = self.node.take() {
+            self.stopping = Some(Box::pin(node.stop()));
+        }
+        let Some(stopping) = &mut self.stopping else { return Ok(()) };
+        let stopped = stopping.await;
+        self.stopping = None;
+        stopped
+    }
 }
 
 /// Closes the handlers on drop. This breaks the reference cycle from links to handlers to the node and back, which
@@ -130,4 +151,24 @@ pub(super) fn local_caller(core: &Core) -> Arc<Caller> {
         bulk: false,
         origin: Origin { owner: Owner::host(core.cluster.node), ..Origin::LOCAL },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use crate::node::service::dispatch::tests::start_node;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_cancelled_stop_of_the_replicas_is_finished_by_the_next() {
+        let mut node = start_node(16, &[]).await;
+        node.tasks.shutdown().await;
+        let (host, replicas) = (&node.core.host, node.core.host.replicas());
+        host.stop().now_or_never();
+        host.stop().await;
+        for replica in replicas {
+            node.core.disk.storage.staging().lock_group(replica.group().tag().group).unwrap();
+        }
+        node.stop().await.unwrap();
+    }
 }

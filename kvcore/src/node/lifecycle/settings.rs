@@ -9,7 +9,7 @@ use crate::node::context::{ClusterView, Disk};
 use crate::node::storage::network;
 use crate::raft::blocking;
 use crate::types::config::NodeOptions;
-use crate::types::{Error, Result, level};
+use crate::types::{Error, Result, level, os};
 
 /// The timeout of the change, and the pause after it.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,6 +18,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Runs until it is dropped.
 pub(super) async fn run(cluster: &ClusterView, disk: &Disk, options: &Arc<NodeOptions>) {
     let (mut watch, mut recorded) = (cluster.metadata.watch(), None);
+    let machine = os::kernel_id().unwrap_or(cluster.node.0);
     loop {
         let state = watch.borrow_and_update().clone();
         let alone = state.members.contains_key(&cluster.node).then_some(state.members.len() == 1);
@@ -36,6 +37,15 @@ pub(super) async fn run(cluster: &ClusterView, disk: &Disk, options: &Arc<NodeOp
                     tracing::info!(change, "the node's settings have taken effect");
                 }
                 Err(error) => tracing::debug!(%error, "the node's settings are not committed yet"),
+            }
+            tokio::time::sleep(PAUSE).await;
+        } else if state.level >= level::MACHINES
+            && alone == Some(false)
+            && state.machines.get(&cluster.node) != Some(&machine)
+        {
+            let change = Change::SetMachine { node: cluster.node, machine };
+            if let Err(error) = cluster.propose(&change, PROPOSE_TIMEOUT).await {
+                tracing::debug!(%error, "the node's machine is not recorded yet");
             }
             tokio::time::sleep(PAUSE).await;
         } else if watch.changed().await.is_err() {

@@ -14,13 +14,15 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::bootstrap::{Joiner, bootstrap_cluster};
+use super::drain::{self, Drain};
 use super::incarnation;
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
 use super::rebuild::{Cause, Rebuild};
-use super::running::{HandlersGuard, Node};
+use super::running::{HandlersGuard, Node, Slot};
 use super::storage::close_after_error;
-use super::{readiness, settings, tasks};
+use super::waiting::Waiting;
+use super::{other_services, readiness, settings, tasks};
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::node::context::{ClusterView, Core, Departure, Disk, KvService, ProcessState};
 use crate::node::host::Host;
@@ -50,7 +52,11 @@ struct Startup {
     handlers: HandlersGuard,
     config: NodeOptions,
     env: Environment,
+    waiting: Waiting,
 }
+
+/// What a start waits for while it needs no other node.
+const DISK: &str = "the data directory to be opened and its log to be read";
 
 /// The lower bound on the in-flight budget, so that a request of the maximum size fits.
 const MIN_IN_FLIGHT_BYTES: usize = 24 * 1024 * 1024;
@@ -62,28 +68,41 @@ impl Node {
     /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
     /// `Internal`. Nothing is left running then.
     pub async fn start(config: impl Into<NodeOptions>, env: Environment) -> Result<Node> {
-        let mut slot = None;
-        Node::start_in(&mut slot, config.into(), env).await?;
-        slot.ok_or_else(|| Error::internal("the started node is missing"))
+        let mut slot = Slot::default();
+        Node::start_in(&mut slot, config.into(), env, &Arc::default()).await?;
+        slot.node.ok_or_else(|| Error::internal("the started node is missing"))
     }
 
     /// As [`start`](Node::start). The node is in `slot` as soon as it can get replicas, so that a caller that cancels the start
     /// can still drain it.
     pub(super) async fn start_in(
-        slot: &mut Option<Node>,
+        slot: &mut Slot,
         config: NodeOptions,
         env: Environment,
+        drain: &Arc<Drain>,
     ) -> Result<()> {
         config.validate()?;
+        let waiting = Waiting::new(DISK);
+        waiting.during(Node::start_or_rebuild(slot, config, env, drain, &waiting)).await
+    }
+
+    async fn start_or_rebuild(
+        slot: &mut Slot,
+        config: NodeOptions,
+        env: Environment,
+        drain: &Arc<Drain>,
+        waiting: &Waiting,
+    ) -> Result<()> {
         let mut config = blocking(move || with_recorded_settings(config)).await?;
         let deadline = Instant::now() + config.start_timeout;
         let mut rebuilt = false;
         loop {
-            let startup = Startup::acquire(config.clone(), env.clone(), rebuilt).await?;
+            let startup =
+                Startup::acquire(config.clone(), env.clone(), waiting.clone(), rebuilt).await?;
             let (pool, handlers, directory) =
                 (startup.pool.clone(), startup.handlers.0.clone(), startup.directory.clone());
             let (member, mut start_over) = (startup.rebuild_parameters(), None);
-            let error = match startup.build(slot, deadline, &mut start_over).await {
+            let error = match startup.build(slot, deadline, &mut start_over, drain).await {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
@@ -94,7 +113,7 @@ impl Node {
                 (None, Some(member), Some(directory)) => (member.after(error, &config)?, directory),
                 _ => return Err(error),
             };
-            config = rebuild.replace(directory, config, &env, deadline).await?;
+            config = rebuild.replace(directory, config, &env, waiting, deadline).await?;
             rebuilt = true;
         }
     }
@@ -119,7 +138,12 @@ impl Node {
 
 impl Startup {
     /// Locks the directory and binds the ports. `rebuilt` is whether its identity has just joined.
-    async fn acquire(mut config: NodeOptions, env: Environment, rebuilt: bool) -> Result<Startup> {
+    async fn acquire(
+        mut config: NodeOptions,
+        env: Environment,
+        waiting: Waiting,
+        rebuilt: bool,
+    ) -> Result<Startup> {
         // In-flight requests count against the memory limit.
         let share = usize::try_from(config.storage.memory_limit / 4).unwrap_or(usize::MAX);
         config.limits.inflight_bytes =
@@ -155,15 +179,17 @@ impl Startup {
             handlers,
             config,
             env,
+            waiting,
         })
     }
 
     /// Sets `start_over` if it fails because peers have seen a later state of the directory, or have removed an ephemeral node.
     async fn build(
         mut self,
-        slot: &mut Option<Node>,
+        slot: &mut Slot,
         deadline: Instant,
         start_over: &mut Option<Rebuild>,
+        drain: &Arc<Drain>,
     ) -> Result<()> {
         let resumed = self.identity.membership.is_some();
         let (membership, storage) = match self.identity.membership.clone() {
@@ -188,7 +214,7 @@ impl Startup {
         };
         // If the start fails, stopping the node would wait for this reference.
         drop(storage);
-        let node = slot.insert(Node {
+        let node = slot.node.insert(Node {
             core,
             handlers: self.handlers,
             listen: self.listen,
@@ -199,28 +225,36 @@ impl Startup {
         let started = async {
             let core = node.core.clone();
             settings::check_plain_open(&core.cluster, &core.options)?;
+            self.waiting.set(readiness::awaited_members(&core.cluster));
+            if resumed && core.options.cluster_name.is_some() {
+                other_services::check_members(&core.cluster).await?;
+            }
             if let Some(rejection) = incarnation::announce(&core.cluster).await {
                 *start_over = Some(Rebuild::rejected(&core.cluster, rejection)?);
                 return Err(rejection.error());
             }
             node.serve(&membership, monitor).await?;
-            readiness::started(&core, resumed, deadline).await?;
+            if core.options.ephemeral {
+                node.tasks.spawn(drain::run(core.clone(), drain.clone()).boxed());
+            }
+            readiness::started(&core, resumed, &self.waiting, deadline).await?;
             sweeper::after_start(&core.service).await;
             let bootstrapped = !resumed && membership.bootstrap.is_some();
             let expected = core.options.bootstrap_expect.filter(|_| bootstrapped);
             let mut readiness = Readiness::new(&core, node.handlers.0.clone(), expected);
+            self.waiting.set("the expected nodes to join and replicas to be copied; `distkv status` shows the progress");
             readiness.wait(&core.disk, &core.departed, (!resumed).then_some(deadline)).await?;
             node.tasks.spawn(readiness.run().boxed());
             Ok(())
         };
         let started = started.await;
-        if let Some(node) = slot.take_if(|_| started.is_err()) {
+        if let Some(node) = slot.node.as_ref().filter(|_| started.is_err()) {
             let Core { cluster, options, departed, .. } = &*node.core;
             if options.ephemeral && matches!(*departed.borrow(), Some(Departure::Removed)) {
                 *start_over = Some(Rebuild::removed(cluster));
             }
             // The start-up error is more useful than any error from stopping.
-            drop(node.stop().await);
+            drop(slot.stop().await);
         }
         started
     }
@@ -244,11 +278,13 @@ impl Startup {
             config: &self.config,
             pool: &self.pool,
             env: &self.env,
+            waiting: &self.waiting,
         }
     }
 
     /// Opens the storage on a blocking thread, since log recovery may take seconds.
     async fn open(&self) -> Result<Storage> {
+        self.waiting.set(DISK);
         let directory = self.directory.clone();
         let (config, seed) = (self.config.storage.clone(), self.env.entropy.next_u64());
         let (storage, peers, _directory) = blocking(move || {

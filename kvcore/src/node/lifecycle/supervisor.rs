@@ -11,29 +11,32 @@ use parking_lot::RwLock;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
-use super::running::{Node, local_caller};
-use super::{drain, rebuild};
-use crate::metadata::Change;
-use crate::node::admin::access;
+use super::drain::{self, DirectoryRequests, Drain};
+use super::rebuild;
+use super::running::{Node, Slot, local_caller};
 use crate::node::context::{ClusterView, Departed, Departure};
 use crate::node::service::dispatch::Handlers;
+use crate::node::storage::drain_file::DrainStatus;
+use crate::node::storage::identity::Identity;
+use crate::node::storage::network::with_recorded_settings;
+use crate::raft::blocking;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
 use crate::types::config::NodeOptions;
 use crate::types::{Environment, Error, NodeId, Result, level};
 
-/// The pause after a failed attempt, and the timeout of a metadata change.
+/// The pause after a failed attempt, and how long a close waits for the last report of a drain.
 const RETRY: Duration = Duration::from_secs(1);
-
-type Slot = Arc<Mutex<Option<Node>>>;
 
 /// A node, and the task that restarts it.
 #[derive(Default)]
 pub(crate) struct Supervisor {
-    node: Slot,
+    node: Arc<Mutex<Slot>>,
     task: JoinSet<()>,
-    /// Held while the task stops a node, which must not be interrupted.
-    stopping: Arc<Mutex<()>>,
+    pub(crate) drain: Arc<Drain>,
+    /// The task for the drain requests of other processes, and its signal to end.
+    requests: Arc<Mutex<JoinSet<()>>>,
+    stopped: watch::Sender<bool>,
 }
 
 /// The id and the handlers of the node's latest start.
@@ -60,14 +63,24 @@ impl Handler for Current {
 }
 
 impl Supervisor {
-    /// Starts the node. After a failure or a cancellation, call [`close`](Supervisor::close) too.
+    /// Starts the node, which may be that of a `shared` store. After a failure or a cancellation, call [`close`](Supervisor::close) too.
     pub(crate) fn start(
         &self,
         options: NodeOptions,
         env: Environment,
+        shared: bool,
     ) -> BoxFuture<'static, Result<()>> {
-        let slot = self.node.clone();
-        Box::pin(async move { Node::start_in(&mut *slot.lock().await, options, env).await })
+        let (slot, drain, task) = (self.node.clone(), self.drain.clone(), self.requests.clone());
+        let stopped = self.stopped.subscribe();
+        drain.configure(&options);
+        Box::pin(async move {
+            let (given, prepared) = (options.clone(), drain.clone());
+            if let Some(requests) = blocking(move || prepare_drain(given, prepared, shared)).await?
+            {
+                task.lock().await.spawn(Box::pin(requests.run(stopped)));
+            }
+            Node::start_in(&mut *slot.lock().await, options, env, &drain).await
+        })
     }
 
     /// Begins to watch the started node. `describe` gets it, and the handles that stay valid if it rejoins.
@@ -76,13 +89,13 @@ impl Supervisor {
         describe: impl FnOnce(&Node, Arc<Current>, Peer, watch::Receiver<Option<Departure>>) -> T,
     ) -> Result<T> {
         let slot = self.node.lock().await;
-        let node = slot.as_ref().ok_or_else(|| Error::internal("the node has not started"))?;
+        let node = slot.node.as_ref().ok_or_else(|| Error::internal("the node has not started"))?;
         let current = Arc::new(Current(RwLock::new((node.id(), node.handlers.0.clone()))));
         if !node.core.options.ephemeral {
             return Ok(describe(node, current, node.peer(), node.departed()));
         }
         let (departed, receiver) = watch::channel(None);
-        let task = supervise(self.node.clone(), self.stopping.clone(), current.clone(), departed);
+        let task = supervise(self.node.clone(), current.clone(), self.drain.clone(), departed);
         self.task.spawn(Box::pin(task));
         let peer = Peer::local(current.clone(), local_caller(&node.core));
         Ok(describe(node, current, peer, receiver))
@@ -93,30 +106,52 @@ impl Supervisor {
     /// # Errors
     /// As [`Node::stop`].
     pub(crate) async fn close(mut self, drain: Option<Duration>) -> Result<()> {
-        let _stopping = self.stopping.lock().await;
         self.task.shutdown().await;
-        let Some(node) = self.node.lock().await.take() else { return Ok(()) };
+        let mut slot = self.node.lock().await;
         // Without tasks it has not begun to serve.
         if let Some(limit) = drain
+            && let Some(node) = &slot.node
             && node.core.options.ephemeral
             && !node.tasks.is_empty()
         {
             node.handlers.0.set_ready(false, false);
-            Box::pin(drain::run(&node.core, limit)).await;
+            Box::pin(drain::before_stop(&node.core, &self.drain, limit)).await;
         }
-        Box::pin(node.stop()).await
+        // Before the directory is released, so that this cannot overwrite the report of its next node.
+        self.stopped.send_replace(true);
+        drop(tokio::time::timeout(RETRY, self.requests.lock().await.join_next()).await);
+        slot.stop().await
     }
+}
+
+/// Lets an ephemeral node be drained from the beginning of its start. Blocks.
+fn prepare_drain(
+    options: NodeOptions,
+    drain: Arc<Drain>,
+    shared: bool,
+) -> Result<Option<DirectoryRequests>> {
+    let options = with_recorded_settings(options)?;
+    if !options.ephemeral {
+        return Ok(None);
+    }
+    drain.configure(&options);
+    let dir = options.data_dir.as_deref();
+    if let Ok(None | Some(Identity { membership: None, .. })) = dir.map_or(Ok(None), Identity::load)
+    {
+        drain.set_status(DrainStatus::NoMember);
+    }
+    dir.map(|dir| DirectoryRequests::open(dir, drain, shared)).transpose()
 }
 
 /// Restarts the node after each unrequested removal.
 async fn supervise(
-    slot: Slot,
-    stopping: Arc<Mutex<()>>,
+    slot: Arc<Mutex<Slot>>,
     current: Arc<Current>,
+    drain: Arc<Drain>,
     departed: Departed,
 ) {
     let mut slot = slot.lock().await;
-    while let Some(node) = &*slot {
+    while let Some(node) = &slot.node {
         let (cluster, mut ended, mut requested) = (&node.core.cluster, node.departed(), false);
         *current.0.write() = (node.id(), node.handlers.0.clone());
         tokio::select! {
@@ -137,37 +172,25 @@ async fn supervise(
         options.former = Some((cluster.id, rebuild::peers(cluster)));
         options.listen = node.listen.to_string();
         options.http_listen = node.http.map(|address| address.to_string());
-        let uninterrupted = stopping.lock().await;
-        if let Some(node) = slot.take()
-            && let Err(error) = node.stop().await
-        {
+        if let Err(error) = slot.stop().await {
             tracing::warn!(%error, "the removed node did not stop cleanly");
         }
-        drop(uninterrupted);
-        while let Err(error) = Node::start_in(&mut slot, options.clone(), env.clone()).await {
+        while let Err(error) = Node::start_in(&mut slot, options.clone(), env.clone(), &drain).await
+        {
             tracing::error!(%error, "cannot join the cluster again; will retry");
             tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-/// Cancels the leave of an unfinished drain, then tracks in `requested` whether a leave has been requested since.
+/// Tracks in `requested` whether the node was told to leave when it was last a member.
 async fn follow_leave(cluster: &ClusterView, requested: &mut bool) {
-    let (node, mut watch) = (cluster.node, cluster.metadata.watch());
-    // The last run may have ended before it learned that its leave was committed.
-    while !cluster.process.first_start
-        && (access::sync(cluster).await.is_err() || cluster.state().is_draining(node))
-    {
-        if cluster.state().is_draining(node)
-            && let Err(error) = cluster.propose(&Change::CancelLeave { node }, RETRY).await
-        {
-            tracing::debug!(%error, "cannot cancel the leave yet");
-        }
-        tokio::time::sleep(RETRY / 10).await;
-    }
+    let mut watch = cluster.metadata.watch();
     loop {
-        *requested =
-            watch.borrow_and_update().members.get(&node).map_or(*requested, |me| me.leaving);
+        let state = watch.borrow_and_update().clone();
+        if state.members.contains_key(&cluster.node) {
+            *requested = cluster.is_told_to_leave(&state);
+        }
         if watch.changed().await.is_err() {
             return;
         }

@@ -63,17 +63,19 @@ impl MoveCapacity {
         let zone = |node: NodeId| state.members.get(&node).and_then(|member| member.zone.as_ref());
         let stay =
             held.iter().map(|replica| replica.node).filter(|node| Some(*node) != step.remove);
-        let zones: BTreeSet<&String> = stay.filter_map(zone).collect();
-        let shared = |node: NodeId| zone(node).is_some_and(|zone| zones.contains(zone));
+        let zones: BTreeSet<&String> = stay.clone().filter_map(zone).collect();
+        let shared = |node: NodeId| {
+            let machine = stay.clone().any(|other| state.share_machine(node, other));
+            (zone(node).is_some_and(|zone| zones.contains(zone)), machine)
+        };
         let mut free: Vec<&Member> = state.storing().collect();
         free.retain(|member| {
             let (node, known) = (member.node, self.remaining.contains_key(&member.node));
             known && !holds(node) && self.fits(node, partition) == Some(true)
         });
-        // Prefer an unused zone even if its nodes are busy now.
-        if free.iter().any(|member| !shared(member.node)) {
-            free.retain(|member| !shared(member.node));
-        }
+        // Prefer an unused zone or machine even if its nodes are busy now.
+        let least = free.iter().map(|member| shared(member.node)).min();
+        free.retain(|member| Some(shared(member.node)) == least);
         free.sort_by_key(|member| {
             let held = state.table.replicas_on(member.node) as u64;
             (held * 1_000_000 / u64::from(member.weight_milli.max(1)), member.node)

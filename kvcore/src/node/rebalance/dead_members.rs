@@ -84,7 +84,9 @@ impl DeadMembers {
         }
         for node in to_mark {
             cluster.propose(&Change::Mark { node, dead: true }, PROPOSE_TIMEOUT).await?;
-            tracing::warn!(%node, "node marked dead; rebuilding its replicas on other nodes");
+            if state.holds(node) || !state.is_draining(node) {
+                tracing::warn!(%node, "node marked dead; rebuilding its replicas on other nodes");
+            }
         }
         Ok(())
     }
@@ -104,8 +106,8 @@ pub(super) async fn remove_empty(
     let long =
         |since: &Instant| since.elapsed() >= 2 * cluster.timers.for_network(EPHEMERAL_TIMEOUT);
     let due = |member: &&Member| match (state.is_ephemeral(member.node), member.leaving) {
-        // Wait until the node has seen its leave, or it would rejoin.
-        (true, true) => health.get(&member.node).is_none_or(|it| it.leaving || it.closing),
+        // Wait until the node has seen its leave, or it would rejoin. A drained one may be changing its process.
+        (true, true) => health.get(&member.node).map_or(member.dead, |it| it.leaving || it.closing),
         (true, false) => member.dead && unreachable.get(&member.node).is_some_and(long),
         (false, true) => true,
         (false, false) => member.dead && Some(member.metadata) <= newest_excess,

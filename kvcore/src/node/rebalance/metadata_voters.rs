@@ -1,13 +1,14 @@
-//! Chooses up to five members as voters of the metadata group, spread across zones. All others are
+//! Chooses up to five members as voters of the metadata group, spread across zones and machines. All others are
 //! learners, so they have the cluster metadata and can replace a voter that dies or leaves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools;
 
 use super::leadership::has_slow_log;
+use super::plan::{drains_wait, on_probation};
 use crate::metadata::{Member, State};
-use crate::node::context::ClusterView;
+use crate::node::context::{ClusterView, NodeHealth};
 use crate::types::{Bug, NodeId, ReplicaId, Result, injected};
 
 /// The number of voters, given the live members and the dead voters. Dead voters never displace live members. With two
@@ -23,21 +24,32 @@ fn count(live: usize, dead: usize) -> usize {
 
 /// The metadata replicas that should vote if all members are up.
 pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
-    across_zones(candidates(state, voting, &state.members.keys().copied().collect()))
+    across_zones(state, candidates(state, voting, &state.members.keys().copied().collect()))
 }
 
-/// Chooses three instead of five, if only that survives the loss of any zone.
-fn across_zones((mut candidates, count): (Vec<&Member>, usize)) -> BTreeSet<ReplicaId> {
+/// Chooses three instead of five, if only that survives the loss of any zone, or else of any machine.
+fn across_zones(
+    state: &State,
+    (mut candidates, count): (Vec<&Member>, usize),
+) -> BTreeSet<ReplicaId> {
+    let known = candidates.iter().all(|it| state.machines.contains_key(&it.node));
+    let on_machine = |voters: &[&Member], member: &Member| {
+        voters.iter().filter(|it| known && state.share_machine(it.node, member.node)).count()
+    };
     let mut chosen = Vec::new();
     while chosen.len() < count
-        && let Some(next) =
-            candidates.iter().position_min_by_key(|it| (it.dead, in_zone(&chosen, it)))
+        && let Some(next) = candidates
+            .iter()
+            .position_min_by_key(|it| (it.dead, in_zone(&chosen, it), on_machine(&chosen, it)))
     {
         chosen.push(candidates.remove(next));
     }
-    let survives =
-        |voters: &[&Member]| voters.iter().all(|it| 2 * in_zone(voters, it) < voters.len());
-    if !survives(&chosen) && chosen.get(..3).is_some_and(survives) {
+    let survives = |voters: &[&Member]| {
+        let minority = |count: usize| 2 * count < voters.len();
+        let zones = voters.iter().all(|it| minority(in_zone(voters, it)));
+        (zones, voters.iter().all(|it| minority(on_machine(voters, it))))
+    };
+    if chosen.get(..3).is_some_and(|three| survives(three) > survives(&chosen)) {
         chosen.truncate(3);
     }
     chosen.iter().map(|member| member.metadata).collect()
@@ -79,7 +91,7 @@ fn wanted(
     if intact && voters().any(|voter| !up.contains(&voter.node)) {
         return voting.clone();
     }
-    let chosen = across_zones(candidates(state, voting, up));
+    let chosen = across_zones(state, candidates(state, voting, up));
     let established = |voters: &BTreeSet<ReplicaId>| {
         let new = state
             .storing()
@@ -118,7 +130,10 @@ fn candidates<'a>(
 }
 
 /// On the metadata leader, takes one step towards the target membership.
-pub(crate) async fn reconcile(cluster: &ClusterView, probation: &BTreeSet<NodeId>) -> Result<()> {
+pub(crate) async fn reconcile(
+    cluster: &ClusterView,
+    health: &BTreeMap<NodeId, NodeHealth>,
+) -> Result<()> {
     let state = cluster.state();
     let group = cluster.metadata.group();
     let Some(term) = group.leads_in() else { return Ok(()) };
@@ -128,10 +143,11 @@ pub(crate) async fn reconcile(cluster: &ClusterView, probation: &BTreeSet<NodeId
             return group.add_learner(member.metadata, member.node).await;
         }
     }
-    let mut voters = wanted(&state, &now.voters, &cluster.up(), probation);
-    // A spare is about to be promoted, or a new member to connect.
-    let premature =
-        !now.joint && voters.len() < now.voters.len().min(state.replication_factor()).min(3);
+    let mut voters = wanted(&state, &now.voters, &cluster.up(), &on_probation(&state, health));
+    // A spare is about to be promoted, a new member to connect, or a silent one to return.
+    let expected =
+        if drains_wait(&state, &now.voters, health) { 3 } else { state.replication_factor() };
+    let premature = !now.joint && voters.len() < now.voters.len().min(expected).min(3);
     let stalled = cluster.stalled_peers();
     let is_ready = |id: &ReplicaId| {
         group.is_caught_up(*id)

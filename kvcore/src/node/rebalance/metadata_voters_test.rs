@@ -158,3 +158,16 @@ async fn the_cluster_stays_available_when_a_node_leaves_while_another_is_down() 
         node.stop().await.unwrap();
     }
 }
+
+#[test]
+fn the_voters_survive_the_loss_of_any_machine() {
+    let mut state = crate::node::rebalance::plan::tests::balanced_cluster(5, 1);
+    state.members.values_mut().for_each(|it| it.metadata = ReplicaId(it.node.0));
+    for (machines, voters) in [([1, 1, 1, 2, 3], &[1, 4, 5][..]), ([1; 5], &[1, 2, 3, 4, 5])] {
+        state.machines = (1..).map(NodeId).zip(machines).collect();
+        let chosen = choose(&state, &BTreeSet::new());
+        assert_eq!(Vec::from_iter(chosen.iter().map(|id| id.0)), voters);
+    }
+    state.level = crate::types::level::MACHINES;
+    assert_eq!(State::decode(&state.encode().unwrap()).unwrap().machines, state.machines);
+}

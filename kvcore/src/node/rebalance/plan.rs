@@ -9,8 +9,8 @@ use itertools::Itertools;
 use super::leader_location::Avoided;
 use crate::metadata::State;
 use crate::node::context::NodeHealth;
-use crate::placement::{Replica, Step, Target, plan, target_avoiding};
-use crate::types::{Bug, Error, NodeId, PartitionId, Result, injected};
+use crate::placement::{Replica, Step, Target, plan, target_on_machines};
+use crate::types::{Bug, Error, NodeId, PartitionId, ReplicaId, Result, injected};
 
 /// A target placement and the steps to reach it.
 pub(crate) struct RebalancePlan {
@@ -43,8 +43,15 @@ impl RebalancePlan {
         let factor = state.scaling().replication_factor;
         let avoids =
             |at: usize, node| partitions.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
-        let goal =
-            target_avoiding(&current, &preferred, &members, factor, state.config.vnodes, &avoids);
+        let goal = target_on_machines(
+            &current,
+            &preferred,
+            &members,
+            &state.machines,
+            factor,
+            state.config.vnodes,
+            &avoids,
+        );
         let mut held: BTreeMap<PartitionId, usize> =
             partitions.iter().copied().zip(current.iter().map(Vec::len)).collect();
         let mut steps = plan(&current, &goal);
@@ -156,6 +163,20 @@ pub(crate) fn endangers_quorum(
     let impaired = !drops_unreachable && held.iter().any(|replica| !up.contains(&replica.node));
     (too_new && step.remove.is_some_and(|node| state.is_active(node)))
         || (impaired && is_balancing(state, step.remove))
+}
+
+/// Whether no group may shrink yet, because all that drain can still wait for members that have gone silent. `voting` are
+/// the voters of the metadata group.
+pub(crate) fn drains_wait(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    health: &BTreeMap<NodeId, NodeHealth>,
+) -> bool {
+    let draining = state.members.values().filter(|it| {
+        state.is_draining(it.node) && (state.holds(it.node) || voting.contains(&it.metadata))
+    });
+    let waits = draining.filter_map(|member| Some(health.get(&member.node)?.awaits_members));
+    waits.min() == Some(true) && !injected(Bug::EarlyShrink)
 }
 
 /// The members that have started recently. The cluster's first `replication_factor` members are exempt.

@@ -14,7 +14,7 @@ use super::capacity::MoveCapacity;
 use super::dead_members::{DeadMembers, remove_empty};
 use super::leader_location::{self, Avoided};
 use super::plan::{
-    RebalancePlan, endangers_quorum, is_balancing, on_probation, quorum_reachable,
+    RebalancePlan, drains_wait, endangers_quorum, is_balancing, on_probation, quorum_reachable,
     target_quorum_reachable,
 };
 use super::saturation::Saturation;
@@ -99,8 +99,7 @@ impl Rebalancer {
         if let Err(error) = assign_roles(cluster, &health).await {
             tracing::debug!(%error, "cannot change the role of an ephemeral member");
         }
-        let probation = on_probation(&cluster.state(), &health);
-        if let Err(error) = metadata_voters::reconcile(cluster, &probation).await {
+        if let Err(error) = metadata_voters::reconcile(cluster, &health).await {
             tracing::debug!(%error, "cannot update the metadata group's membership; will retry");
         }
         if let Err(error) = self.dead.mark(cluster, &self.unreachable, &health).await {
@@ -306,8 +305,10 @@ impl Rebalancer {
         free_space.extend(self.abandoned.keys().map(|node| (*node, FULL)));
         let down = self.unreachable.iter().filter(|(_, since)| since.elapsed() >= CONNECT_GRACE);
         free_space.extend(down.map(|(node, _)| (*node, FULL)));
-        let (up, probation) =
-            (cluster.up(), on_probation(state, &report::cluster_health(cluster, host, disk)));
+        let health = report::cluster_health(cluster, host, disk);
+        let (up, probation) = (cluster.up(), on_probation(state, &health));
+        let waits = drains_wait(state, &cluster.metadata.group().voters().voters, &health);
+        let factor = usize::from(state.scaling().replication_factor);
         let mut capacity = MoveCapacity::new(state, &reachable, &free_space, sizes);
         let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
         // Missing replicas first, then unreachable ones.
@@ -321,6 +322,9 @@ impl Rebalancer {
             let partition = step.partition;
             let blocked = begun.contains(&partition)
                 || state.is_splitting(partition)
+                || (waits
+                    && step.add.is_none()
+                    && state.target_replicas(partition).len() <= factor)
                 || !quorum_reachable(state, partition, &reachable)
                 || !target_quorum_reachable(state, partition, Some(step), &with_target())
                 || (state.tuning.paused && is_balancing(state, step.remove))

@@ -8,7 +8,7 @@ use super::leader_location::Avoided;
 use crate::metadata::{Change, State};
 use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
-use crate::placement::{Shift, rebalance_candidates, target_avoiding};
+use crate::placement::{Shift, rebalance_candidates, target_on_machines};
 use crate::types::{NodeId, PartitionId};
 
 /// A node's excess is ignored below these.
@@ -35,7 +35,16 @@ pub(crate) fn exchanges(
     let avoids = |at: usize, node| ids.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
     let goals = |held: &[Vec<NodeId>], preferred: &[Option<NodeId>]| {
         let factor = state.scaling().replication_factor;
-        target_avoiding(held, preferred, &members, factor, state.config.vnodes, &avoids).partitions
+        target_on_machines(
+            held,
+            preferred,
+            &members,
+            &state.machines,
+            factor,
+            state.config.vnodes,
+            &avoids,
+        )
+        .partitions
     };
     let holds = |at: usize, node: NodeId| held.get(at).is_some_and(|nodes| nodes.contains(&node));
     let fits = |at: usize, node: NodeId| {

@@ -35,7 +35,9 @@ pub(super) fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) 
     let bytes: u64 = reports.iter().map(|it| it.bytes).sum();
     let each = reports.iter().map(|it| capacity(it)).min()?;
     let fits = |bytes: u64, nodes: usize| bytes <= each.saturating_mul(nodes as u64);
-    let spread = |members: &mut dyn Iterator<Item = &Member>| zones(members).min(factor);
+    let spread = |members: &mut dyn Iterator<Item = &Member>| {
+        domains(state, members).map(|it| it.min(factor))
+    };
     let now = spread(&mut storing.iter().copied());
     if let Some((spare, report)) = best
         && !report.is_new(state)
@@ -63,13 +65,18 @@ fn capacity(report: &NodeHealth) -> u64 {
     (space / 2).min(report.drain_bytes.map_or(u64::MAX, |bytes| bytes / 4 * 3))
 }
 
-/// The number of failure zones. A member without a zone is one by itself.
-fn zones<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
-    members.map(|member| member.zone.as_ref().ok_or(member.node)).sorted().dedup().count()
+/// The numbers of zones and of machines. A member without a zone is one by itself.
+fn domains<'a>(state: &State, members: impl Iterator<Item = &'a Member>) -> [usize; 2] {
+    let members = Vec::from_iter(members);
+    let zones = members.iter().map(|member| member.zone.as_ref().ok_or(member.node));
+    let machines = members.iter().filter_map(|member| state.machines.get(&member.node));
+    [zones.sorted().dedup().count(), machines.sorted().dedup().count()]
 }
 
-/// The spare to promote: one that has run for a while, in an unused zone, and of those the newest, which a deploy
-/// replaces last. If all have just started, the one that has run longest.
+/// The spare to promote: one that has run for a while, in an unused zone and on an unused machine, and of those the newest,
+/// which a deploy replaces last. If all have just started, the one that has run longest.
+///
+/// A drain usually means a deploy, in which the old spares stop next. It therefore also trusts a new one that is ready.
 fn best_spare<'a>(
     state: &'a State,
     storing: &[&Member],
@@ -77,10 +84,11 @@ fn best_spare<'a>(
 ) -> Option<(&'a Member, &'a NodeHealth)> {
     let spares = state.members.values().filter(|it| it.is_active() && state.is_spare(it.node));
     let reported = spares.filter_map(|spare| Some((spare, health.get(&spare.node)?)));
+    let drains = state.members.keys().any(|it| state.is_draining(*it) && state.holds(*it));
     reported.filter(|(_, it)| !it.full && !it.stalled).min_by_key(|(spare, report)| {
-        let new = report.is_new(state);
-        let zones = zones(storing.iter().copied().chain([*spare]));
-        (report.closing, new, Reverse((zones, report.uptime.filter(|_| new), spare.metadata)))
+        let new = report.is_new(state) && !(drains && report.first_start && !report.newcomer);
+        let domains = domains(state, storing.iter().copied().chain([*spare]));
+        (report.closing, new, Reverse((domains, report.uptime.filter(|_| new), spare.metadata)))
     })
 }
 

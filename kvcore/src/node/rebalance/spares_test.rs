@@ -62,3 +62,24 @@ fn a_draining_member_stays_if_no_other_does() {
     member(&mut state, 6).dead = true;
     assert_eq!(next_change(&state, &health), Some(Change::CancelLeave { node: NodeId(3) }));
 }
+
+#[test]
+fn a_drain_prefers_the_newest_spare_that_is_ready_and_has_not_restarted() {
+    for (first_start, newcomer, chosen) in [(true, false, 6), (true, true, 5), (false, false, 5)] {
+        let (mut state, mut health) = cluster();
+        let newest = health.get_mut(&NodeId(6)).unwrap();
+        newest.uptime = Some(Duration::from_secs(1));
+        (newest.first_start, newest.newcomer) = (first_start, newcomer);
+        member(&mut state, 1).leaving = true;
+        assert_eq!(storing(&mut state, &health), [2, 3, chosen]);
+    }
+}
+
+#[test]
+fn the_storing_members_are_spread_over_machines() {
+    for (machines, chosen) in [([1, 2, 2, 3, 1, 1], [1, 3, 4]), ([1; 6], [1, 2, 3])] {
+        let (mut state, health) = cluster();
+        state.machines = (1..).map(NodeId).zip(machines).collect();
+        assert_eq!(storing(&mut state, &health), chosen);
+    }
+}

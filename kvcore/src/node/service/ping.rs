@@ -40,6 +40,7 @@ pub(super) fn pong(
         newcomer: own.newcomer,
         leaving: own.leaving,
         closing: own.closing,
+        awaits_members: own.awaits_members,
         drain_bytes: own.drain_bytes,
         cpu: Some(own.cpu),
         leader_zone: own.leader_zone,

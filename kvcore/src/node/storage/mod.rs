@@ -10,6 +10,7 @@
 
 pub(super) mod corruption;
 pub(super) mod directory;
+pub(super) mod drain_file;
 pub(super) mod identity;
 #[cfg(feature = "rocksdb")]
 pub(super) mod inspect;

@@ -14,6 +14,8 @@ use crate::types::Result;
 use crate::types::os::LockFile;
 
 const NAME: &str = "distkv-shared-users";
+/// An empty file, which is locked in the same way by the users that have not been told to stop.
+const RUNNING: &str = "distkv-shared-running";
 /// The size to which the name and the outcome are padded.
 const RECORD: usize = 4096;
 /// Another participant's check holds the lock for a moment too, so a check that fails is repeated.
@@ -37,6 +39,11 @@ impl SharedUsers {
     /// As [`SharedFile::open`](super::sharing::SharedFile::open).
     pub(crate) fn open(dir: &Path) -> Result<SharedUsers> {
         open_own(dir, NAME).map(SharedUsers)
+    }
+
+    /// As [`open`](SharedUsers::open), for counting only the users that have not been told to stop.
+    pub(crate) fn open_running(dir: &Path) -> Result<SharedUsers> {
+        open_own(dir, RUNNING).map(SharedUsers)
     }
 
     /// Counts this participant as a user. It fails during another one's check, so call it regularly.

@@ -25,9 +25,9 @@ pub(crate) use ownership::inherit_owner;
 #[cfg(feature = "rocksdb")]
 pub(crate) use platform::name_new_threads;
 pub(crate) use platform::{
-    allocate, boot_id, boot_time, host_name, machine_id, process_name, thread_id,
+    allocate, boot_id, boot_time, host_name, kernel_id, machine_id, process_name, thread_id,
 };
 pub(crate) use resources::{
     cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,
 };
-pub(crate) use warning::{warn_of_data_at_risk, warn_of_usage};
+pub(crate) use warning::{print_warning, warn_of_data_at_risk, warn_of_usage};

@@ -15,10 +15,7 @@ mod calls {
     pub(super) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 
     pub(super) fn boot_id() -> Option<Vec<u8>> {
-        // Neither file is on a disk. A time namespace shifts the clock within one boot.
-        let mut id = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
-        id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
-        Some(id)
+        std::fs::read("/proc/sys/kernel/random/boot_id").ok()
     }
 
     pub(super) fn thread_id() -> Option<i32> {
@@ -68,6 +65,14 @@ pub(crate) fn boot_time() -> Duration {
 
 /// Identifies the origin of [`boot_time`], if available.
 pub(crate) fn boot_id() -> Option<u64> {
+    // Neither file is on a disk. A time namespace shifts the clock within one boot.
+    let mut id = calls::boot_id()?;
+    id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
+    Some(xxhash_rust::xxh3::xxh3_64(&id))
+}
+
+/// Identifies the running kernel, which the containers of one machine share.
+pub(crate) fn kernel_id() -> Option<u64> {
     calls::boot_id().map(|id| xxhash_rust::xxh3::xxh3_64(&id))
 }
 

@@ -6,7 +6,7 @@ use std::io::Write;
 pub(crate) fn warn_of_usage(message: &str) {
     tracing::warn!(target: "distkv::usage", "{message}");
     if !tracing::dispatcher::has_been_set() {
-        print(message);
+        print_warning(message);
     }
 }
 
@@ -14,10 +14,11 @@ pub(crate) fn warn_of_usage(message: &str) {
 pub(crate) fn warn_of_data_at_risk(message: &str) {
     match tracing::event_enabled!(target: "distkv::usage", tracing::Level::WARN) {
         true => tracing::warn!(target: "distkv::usage", "{message}"),
-        false => print(message),
+        false => print_warning(message),
     }
 }
 
-fn print(message: &str) {
+/// Writes to stderr.
+pub(crate) fn print_warning(message: &str) {
     drop(std::io::stderr().write_all(format!("distkv: {message}\n").as_bytes()));
 }

@@ -76,6 +76,8 @@ pub enum Bug {
     UnrevokedReadLease,
     /// A replica votes and campaigns although it may have granted a read lease that is still valid.
     VotingGrantor,
+    /// A drain shrinks the groups although silent members may return.
+    EarlyShrink,
 }
 
 /// Whether the bug is enabled.

@@ -1,5 +1,6 @@
 //! The commands that show and change the state of the cluster.
 
+pub mod drain;
 pub mod health;
 pub mod leave;
 pub mod plan;

@@ -1,0 +1,270 @@
+//! Moves the replicas and the vote of an ephemeral node to other members.
+//!
+//! The node asks to leave, but does not report that to the metadata leader, which therefore keeps it as a member until it
+//! closes. The metadata refuses the last member that stays, so when all drain at once, that one receives the data.
+//!
+//! - `control` holds the requests and the status, across restarts of the node in its process.
+//! - `directory` exchanges them with other processes.
+//! - `absent` knows the instances that may still return or arrive.
+
+mod absent;
+mod control;
+mod directory;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use itertools::Itertools;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use self::absent::Absent;
+pub(crate) use self::control::Drain;
+pub(super) use self::directory::DirectoryRequests;
+use crate::metadata::{Change, State};
+use crate::node::admin::access;
+use crate::node::admin::availability::list;
+use crate::node::context::{ClusterView, Core, DRAIN_RATE};
+use crate::node::health::report;
+use crate::node::storage::drain_file::DrainStatus;
+use crate::raft::blocking;
+use crate::types::os::warn_of_data_at_risk;
+use crate::types::{Error, Kind, NodeId, level};
+
+/// The poll interval during a drain, and otherwise.
+const PERIOD: Duration = Duration::from_millis(50);
+const IDLE_PERIOD: Duration = Duration::from_millis(500);
+/// How often the last member looks for instances that have yet to start.
+const LOOKUP_PERIOD: Duration = Duration::from_millis(500);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a closing node with nothing to move waits for its leave to commit, and then for its removal.
+const REMOVAL: Duration = Duration::from_secs(3);
+/// The time that is kept for shrinking the groups, apart from copying data.
+const SHRINK_TIME: Duration = Duration::from_secs(7);
+/// The most addresses in a message.
+const LISTED: usize = 5;
+
+const LAST: &str = "this ephemeral node is the last member, and has the only copy of the data";
+
+/// The ephemeral nodes of this process. The last member does not wait for them, since they may close after it.
+static IN_PROCESS: Mutex<Vec<Weak<NodeId>>> = Mutex::new(Vec::new());
+
+/// Drains an ephemeral node while that is requested, and makes it stay otherwise. Runs until it departs.
+pub(super) async fn run(core: Arc<Core>, drain: Arc<Drain>) {
+    let mut departed = core.departed.subscribe();
+    drain.set_status(DrainStatus::Serving);
+    let node = Arc::new(core.cluster.node);
+    // A forked child may have inherited it in a locked state.
+    if let Some(mut nodes) = IN_PROCESS.try_lock_for(PERIOD) {
+        nodes.retain(|other| other.strong_count() > 0);
+        nodes.push(Arc::downgrade(&node));
+    }
+    tokio::select! {
+        biased;
+        _ = departed.wait_for(Option::is_some) => {}
+        () = follow_requests(&core, &drain) => {}
+    }
+    let failure = departed.borrow().as_ref().and_then(|departure| departure.outcome().err());
+    drain.set_status(failure.as_ref().map_or(DrainStatus::NoMember, DrainStatus::failed));
+}
+
+/// Drains a node that closes. Returns when it may stop, or after the drain timeout or `limit`.
+pub(super) async fn before_stop(core: &Core, drain: &Drain, limit: Duration) {
+    core.cluster.process.closing.store(true, Ordering::Relaxed);
+    let mut departed = core.departed.subscribe();
+    if departed.borrow().is_some() {
+        return;
+    }
+    let (began, limit) = (Instant::now(), core.options.drain_limit().min(limit));
+    drain.request(limit);
+    let outcome = loop {
+        match drain.status().outcome(began.elapsed() >= limit) {
+            Some(outcome) => break outcome,
+            None => tokio::time::sleep(PERIOD).await,
+        }
+    };
+    match outcome {
+        Ok(()) => drop(tokio::time::timeout(REMOVAL, departed.wait_for(Option::is_some)).await),
+        Err(error) => {
+            let warned = blocking(move || {
+                warn_of_data_at_risk(&error.to_string());
+                Ok(())
+            });
+            drop(warned.await);
+        }
+    }
+}
+
+async fn follow_requests(core: &Core, drain: &Drain) {
+    let (cluster, process) = (&core.cluster, &core.cluster.process);
+    let (mut absent, mut attempt, mut watch) = (Absent::default(), None, cluster.metadata.watch());
+    loop {
+        let state = watch.borrow_and_update().clone();
+        absent.observe(&state, &cluster.routable(), attempt.is_some(), Instant::now());
+        let time_left = drain.time_left();
+        let awaits = absent.silent().next().is_some()
+            && time_left.is_none_or(|left| left > time_to_shrink(core));
+        process.awaits_members.store(awaits, Ordering::Relaxed);
+        if time_left.is_some() {
+            let attempt = attempt.get_or_insert_with(Attempt::begin);
+            drain.set_status(attempt.advance(core, &absent, drain).await);
+            tokio::time::sleep(PERIOD).await;
+            continue;
+        }
+        if attempt.take().is_some() {
+            tracing::info!("the drain is cancelled, because the instance keeps running");
+            drain.set_status(DrainStatus::Serving);
+        }
+        if process.draining.load(Ordering::Relaxed) {
+            process.draining.store(!cancel_leave(cluster).await, Ordering::Relaxed);
+            tokio::time::sleep(PERIOD).await;
+            continue;
+        }
+        tokio::select! {
+            () = drain.requested() => {}
+            Ok(()) = watch.changed() => {}
+            () = core.host.pause(IDLE_PERIOD) => {}
+        }
+    }
+}
+
+fn time_to_shrink(core: &Core) -> Duration {
+    let bytes = report::local_health(&core.cluster, &core.host, &core.disk).bytes;
+    core.cluster.timers.for_network(SHRINK_TIME) + Duration::from_secs(bytes / DRAIN_RATE)
+}
+
+/// Returns whether the node is known to stay. The change is proposed in any case, since a leave may still be in flight.
+async fn cancel_leave(cluster: &ClusterView) -> bool {
+    let (node, timeout) = (cluster.node, cluster.timers.for_network(PROPOSE_TIMEOUT));
+    let cancelled = !cluster.state().is_ephemeral(node)
+        || cluster.propose(&Change::CancelLeave { node }, timeout).await.is_ok();
+    cancelled && access::sync(cluster).await.is_ok() && !cluster.state().is_draining(node)
+}
+
+/// One drain, from its request to its cancellation.
+struct Attempt {
+    began: Instant,
+    /// Whether the cluster needed this node in the last round.
+    needed: bool,
+    ended: bool,
+}
+
+impl Attempt {
+    fn begin() -> Attempt {
+        tracing::info!("the drain has begun");
+        Attempt { began: Instant::now(), needed: false, ended: false }
+    }
+
+    async fn advance(&mut self, core: &Core, absent: &Absent, drain: &Drain) -> DrainStatus {
+        let (cluster, node) = (&core.cluster, core.cluster.node);
+        let (state, group) = (cluster.state(), cluster.metadata.group());
+        let closing = cluster.process.closing.load(Ordering::Relaxed);
+        if !closing
+            && state.members.contains_key(&node)
+            && let Err(error) =
+                level::require(state.level, level::DEPLOYS, "a drain before closing")
+        {
+            return DrainStatus::failed(&error);
+        }
+        cluster.process.draining.store(true, Ordering::Relaxed);
+        let leaving = state.members.get(&node).is_some_and(|me| me.leaving);
+        let voters = group.voters().voters;
+        // A former voter is needed until the membership without it is committed.
+        self.needed = state.holds(node)
+            || voters.contains(&group.tag().replica)
+            || (self.needed && !group.settled(&voters));
+        // Until its leave is committed, a spare may be promoted.
+        let gives_up = closing && has_successor(&state, node) && self.began.elapsed() >= REMOVAL;
+        let status = if !self.needed && (leaving || gives_up) {
+            if !std::mem::replace(&mut self.ended, true) {
+                tracing::info!(ms = self.began.elapsed().as_millis(), "the drain has ended");
+            }
+            DrainStatus::Drained
+        } else if self.needed && voters.len() == 1 && is_last(&state, node) {
+            return as_last_member(core, absent, drain).await;
+        } else {
+            DrainStatus::Waiting(describe(core, &obstacle(cluster, absent)))
+        };
+        // A member that is not recorded as ephemeral yet would be removed for good.
+        if !leaving && has_successor(&state, node) && (closing || state.is_ephemeral(node)) {
+            drain.set_status(status.clone());
+            let timeout = cluster.timers.for_network(PROPOSE_TIMEOUT);
+            if let Err(error) = cluster.propose(&Change::Leave { node }, timeout).await {
+                tracing::debug!(%error, "the leave is not committed yet");
+            }
+        }
+        status
+    }
+}
+
+fn has_successor(state: &State, node: NodeId) -> bool {
+    state.members.values().any(|member| member.node != node && member.is_active())
+}
+
+fn is_last(state: &State, node: NodeId) -> bool {
+    !has_successor(state, node) && !state.members.keys().any(|it| *it != node && state.holds(*it))
+}
+
+/// The last member fails only when nobody uses it, and nobody can be expected to take its data.
+async fn as_last_member(core: &Core, absent: &Absent, drain: &Drain) -> DrainStatus {
+    let (cluster, mut watch) = (&core.cluster, core.cluster.metadata.watch());
+    let waiting = |what: &str| DrainStatus::Waiting(describe(core, &format!("{LAST}; {what}")));
+    if absent.silent().next().is_some() {
+        return waiting(&obstacle(cluster, absent));
+    }
+    let local = IN_PROCESS.try_lock().map(|nodes| nodes.clone()).unwrap_or_default();
+    let is_local = |node: &NodeId| local.iter().filter_map(Weak::upgrade).any(|it| *it == *node);
+    if cluster.reachable().iter().any(|node| *node != cluster.node && !is_local(node)) {
+        return waiting("drained instances still use it");
+    }
+    let lookup = async {
+        let expected = absent.yet_to_start(cluster, &core.options).await;
+        let status = match expected.iter().take(LISTED).join(", ").as_str() {
+            "" => DrainStatus::failed(&Error::new(Kind::Unavailable, describe(core, LAST))),
+            addresses => waiting(&format!("no instance has joined from {addresses}")),
+        };
+        drain.set_status(status);
+        drop(tokio::time::timeout(LOOKUP_PERIOD, drain.requested()).await);
+    };
+    if drain.status() == DrainStatus::Serving {
+        drain.set_status(waiting("it is looking for other instances"));
+    }
+    tokio::select! {
+        biased;
+        _ = watch.wait_for(|state| has_successor(state, cluster.node)) => {}
+        () = lookup => {}
+    }
+    drain.status()
+}
+
+/// Why the replicas or the vote have not moved yet, with the remedy.
+fn obstacle(cluster: &ClusterView, absent: &Absent) -> String {
+    let silent = absent.silent().take(LISTED).join(", ");
+    if !silent.is_empty() {
+        format!("the members at {silent} do not answer; check them and the network")
+    } else if !cluster.metadata.group().has_working_leader() {
+        "the cluster has no quorum; check the other members".into()
+    } else if cluster.peer_health.lock().values().any(|it| it.full || it.stalled) {
+        "another member's disk is full or has stalled; see `distkv health`".into()
+    } else {
+        "the cluster may still need this node; check the other members, or raise drain_timeout"
+            .into()
+    }
+}
+
+/// Adds what the node holds, and how to keep that.
+fn describe(core: &Core, cause: &str) -> String {
+    let (cluster, state) = (&core.cluster, core.cluster.state());
+    let hosted =
+        state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, cluster.node).is_some());
+    let vote = cluster.metadata.group().votes().then(|| "a metadata vote".to_owned());
+    let held = list("partitions", hosted).into_iter().chain(vote).join(" and ");
+    match core.disk.storage.directory() {
+        _ if held.is_empty() => cause.to_owned(),
+        Some(dir) => {
+            format!("{cause}. It holds {held}. Keep the directory {dir:?} and start a node on it")
+        }
+        None => format!("{cause}. It holds {held}. They are in memory, and end with it"),
+    }
+}
