@@ -47,8 +47,9 @@ def test_the_command_drains_until_the_service_starts_again(service, shared):
     if shared:
         host, instance = instance, start(1, ephemeral=True)
         host.close()
+        until(instance.status)
         assert is_whole(instance)
-    assert states(db) == [("leaving", 0), ("up", 4)]
+    until(lambda: states(db) == [("leaving", 0), ("up", 4)])
     instance.close()
     assert drain_command(service.dir(1)).returncode == 0
     start(1, ephemeral=True)
@@ -95,6 +96,7 @@ def test_no_group_shrinks_while_a_silent_spare_may_return_under_a_new_id(service
     db, spare = nodes[0].client(), service.serve(3, "--ephemeral", "--join", service.address(0))
     cluster_of(spare)
     spare.send_signal(signal.SIGSTOP)
+    until(lambda: ("dead", 0) in states(db))
     with ThreadPoolExecutor() as pool:
         closing = pool.submit(nodes[2].close)
         until(lambda: service.address(3) not in [it.address for it in db.members()])

@@ -17,7 +17,6 @@ use super::running::{Node, Slot, local_caller};
 use crate::node::context::{ClusterView, Departed, Departure};
 use crate::node::service::dispatch::Handlers;
 use crate::node::storage::drain_file::DrainStatus;
-use crate::node::storage::identity::Identity;
 use crate::node::storage::network::with_recorded_settings;
 use crate::raft::blocking;
 use crate::rpc::message::request;
@@ -136,10 +135,7 @@ fn prepare_drain(
     }
     drain.configure(&options);
     let dir = options.data_dir.as_deref();
-    if let Ok(None | Some(Identity { membership: None, .. })) = dir.map_or(Ok(None), Identity::load)
-    {
-        drain.set_status(DrainStatus::NoMember);
-    }
+    drain.set_status(DrainStatus::at_start(dir));
     dir.map(|dir| DirectoryRequests::open(dir, drain, shared)).transpose()
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{LOCK, create, unusable};
+use super::identity::Identity;
 use super::sharing::open_own;
 use crate::types::os::LockFile;
 use crate::types::{Error, Kind, Result};
@@ -31,13 +32,21 @@ pub(crate) enum DrainStatus {
     Waiting(String),
     /// The node has no replica and no vote.
     Drained,
-    /// The node has yet to join, or was removed.
+    /// The node has yet to join.
     NoMember,
     /// Waiting would not help. `code` is that of the error's kind.
     Failed { code: u32, message: String },
 }
 
 impl DrainStatus {
+    /// That of a node that does not run yet. Blocks.
+    pub(crate) fn at_start(dir: Option<&Path>) -> DrainStatus {
+        match dir.map_or(Ok(None), Identity::load) {
+            Ok(None | Some(Identity { membership: None, .. })) => DrainStatus::NoMember,
+            _ => DrainStatus::Serving,
+        }
+    }
+
     pub(crate) fn failed(error: &Error) -> DrainStatus {
         DrainStatus::Failed { code: error.kind().code(), message: error.to_string() }
     }
@@ -134,7 +143,12 @@ impl DrainFile {
     pub(crate) fn report(&self) -> Option<DrainReport> {
         let mut record = [0; REPORT];
         self.file.read_exact_at(&mut record, HEADER as u64).ok()?;
-        serde_json::from_slice(&record).ok()
+        let mut report: DrainReport = serde_json::from_slice(&record).ok()?;
+        // The node may have joined and ended before its next report.
+        if report.status == DrainStatus::NoMember {
+            report.status = DrainStatus::at_start(Some(&self.dir));
+        }
+        Some(report)
     }
 
     /// Replaces the report, if the disk allows.

@@ -66,7 +66,7 @@ pub(super) async fn run(core: Arc<Core>, drain: Arc<Drain>) {
         () = follow_requests(&core, &drain) => {}
     }
     let failure = departed.borrow().as_ref().and_then(|departure| departure.outcome().err());
-    drain.set_status(failure.as_ref().map_or(DrainStatus::NoMember, DrainStatus::failed));
+    drain.set_status(failure.as_ref().map_or(DrainStatus::Drained, DrainStatus::failed));
 }
 
 /// Drains a node that closes. Returns when it may stop, or after the drain timeout or `limit`.
