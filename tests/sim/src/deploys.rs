@@ -354,7 +354,7 @@ impl Service {
         Ok(())
     }
 
-    /// All stop at once, and their replacements start later. A deploy first puts those into `join`.
+    /// All stop at once, and their replacements start later. In place of DNS, a deploy first puts those into every `join`.
     fn delete_all(&mut self) -> Outcome {
         wait_until(RECOVERY_TIMEOUT, "a dead member remains", || {
             let client = self.running[0].node().and_then(|node| node.client().ok());
@@ -363,7 +363,9 @@ impl Service {
         let free = self.free();
         self.add_on(&free[..3], &free[3..6]);
         self.ready()?;
-        (0..6).for_each(|_| self.terminate(0));
+        (0..3).for_each(|_| self.terminate(0));
+        self.exited()?;
+        (0..3).for_each(|_| self.terminate(0));
         thread::sleep(Duration::from_millis(self.random.random_range(0..15_000)));
         self.reap();
         self.add_on(&free[3..6], &[]);
