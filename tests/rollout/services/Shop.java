@@ -41,7 +41,7 @@ public class Shop {
     void work() throws IOException, InterruptedException {
         try (var journal = new FileOutputStream(System.getenv("JOURNAL"), true)) {
             for (int number = 0; ; number++) {
-                String key = "/work/" + System.getenv("POD_IP") + "/" + number;
+                String key = "/busy/" + System.getenv("POD_IP") + "/" + number;
                 String outcome = "ok ";
                 try {
                     DB.put(key, key);

@@ -13,7 +13,7 @@ def work(put: Callable[[str], object], pause: float = 1) -> None:
     """Has `put` store new keys as their own values, and appends `ok KEY` or `failed KEY` to the file in JOURNAL."""
     with open(os.environ["JOURNAL"], "a", buffering=1) as journal:
         for number in count():
-            key = f"/work/{os.environ['POD_IP']}/{number}"
+            key = f"/busy/{os.environ['POD_IP']}/{number}"
             try:
                 put(key)
                 journal.write(f"ok {key}\n")

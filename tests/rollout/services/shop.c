@@ -35,7 +35,7 @@ int main(void) {
     }
     for (unsigned number = 0;; number++) {
         char key[64];
-        snprintf(key, sizeof key, "/work/%s/%u", host, number);
+        snprintf(key, sizeof key, "/busy/%s/%u", host, number);
         distkv_slice text = distkv_slice_text(key);
         fprintf(journal, "%s %s\n", succeeded(distkv_client_put(client, text, text, NULL, NULL)) ? "ok" : "failed", key);
         fflush(journal);

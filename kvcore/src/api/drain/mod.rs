@@ -1,5 +1,7 @@
 //! Drains an ephemeral node while the application keeps running.
 //!
+//! A caller makes a request and polls the status. The node does the work, so the drain outlives the caller.
+//!
 //! - `shared` asks the node of a directory, which may run in another process.
 //! - `stop` drains all nodes of a process that is told to stop, and warns if it exits without that.
 
