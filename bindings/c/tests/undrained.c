@@ -1,6 +1,6 @@
 /* An exit with an ephemeral node warns on stderr, unless the node was drained or closed. */
 
-#define _POSIX_C_SOURCE 200809L
+#define _POSIX_C_SOURCE 200809L /* NOLINT(bugprone-reserved-identifier) */
 
 #include "expect.h"
 

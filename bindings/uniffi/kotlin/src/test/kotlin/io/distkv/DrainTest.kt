@@ -45,7 +45,9 @@ object DrainProgram {
         awaitCopies(2)
         when (ending) {
             "drain" -> db.drain()
+
             "close" -> db.close()
+
             "hook" -> {
                 val hook = thread(start = false) {
                     awaitCopies(1)
