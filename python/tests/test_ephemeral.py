@@ -33,14 +33,16 @@ def test_after_a_full_stop_one_directory_has_the_data_and_the_others_join_it(ser
 
 
 def test_a_drain_that_cannot_finish_is_predicted_and_logged(service, caplog):
-    nodes = service.three(ephemeral=True)
+    nodes = together(lambda n: service.node(n, ephemeral=n == 2), range(3))
     nodes[2].close()
     hasty, db = service.node(2, ephemeral=True, drain_timeout="1ms"), nodes[0].client()
     until(lambda: replicas(db) == [4, 4, 4])
     db.put_many({f"large {n}": os.urandom(100_000) for n in range(32)}, timeout=30)
     until(lambda: any("raise drain_timeout" in problem for problem in db.health().problems))
+    nodes[1].close()  # the remaining replicas would have no quorum
     hasty.close()
     until(lambda: "the drain timed out" in caplog.text and str(service.dir(2)) in caplog.text)
+    service.node(1)
     service.node(2, ephemeral=True)
     until(lambda: [(it.state, it.replicas) for it in db.members()] == [("up", 4)] * 3)
 

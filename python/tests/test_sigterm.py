@@ -210,6 +210,7 @@ def test_an_exit_that_drains_is_silent(launch, peer, ending):
         "os.system(f'kill {os.getpid()}'); serve()",
     ],
 )
-def test_an_exit_with_an_undrained_node_warns(launch, ending):
+def test_an_exit_with_an_undrained_node_warns(launch, peer, ending):
     process = launch(f"signal.signal(SIGTERM, raise_again); start(drain_timeout='1ms'); ready(); input(); {ending}")
+    until(lambda: peer.drain() is None)  # no member is left to take the data
     assert "drain" in process.communicate("\n", timeout=60)[1]
