@@ -20,8 +20,8 @@ const RECENT: Duration = Duration::from_secs(30);
 /// How long a former member's address counts as stopped. Afterwards it may belong to a new instance.
 const REMEMBERED: Duration = Duration::from_secs(120);
 
-#[derive(Default)]
 pub(super) struct Absent {
+    node: NodeId,
     addresses: BTreeMap<String, Seen>,
     /// The time of the last observation before the drain.
     reference: Option<Instant>,
@@ -35,6 +35,11 @@ struct Seen {
 }
 
 impl Absent {
+    /// For the drain of `node`.
+    pub(super) fn new(node: NodeId) -> Absent {
+        Absent { node, addresses: BTreeMap::new(), reference: None }
+    }
+
     /// Records the members. No silence expires while the node is `draining`.
     pub(super) fn observe(
         &mut self,
@@ -45,6 +50,10 @@ impl Absent {
     ) {
         if !draining {
             self.reference = Some(now);
+        }
+        // A new node replays the metadata from before its join. Those members' addresses may have been reused.
+        if !state.members.contains_key(&self.node) {
+            return;
         }
         let mut before = std::mem::take(&mut self.addresses);
         for member in state.members.values() {
@@ -117,7 +126,7 @@ mod tests {
     #[test]
     fn a_removed_member_is_awaited_until_it_returns_or_has_long_been_silent() {
         let (mut state, mut absent, start) =
-            (balanced_cluster(4, 1), Absent::default(), Instant::now());
+            (balanced_cluster(4, 1), Absent::new(NodeId(1)), Instant::now());
         state.members.values_mut().for_each(|it| it.address = it.node.0.to_string());
         let mut silent = |state: &State, draining, seconds| {
             let now = start + Duration::from_secs(seconds);
@@ -134,5 +143,17 @@ mod tests {
         state.members.insert(returned.node, returned);
         assert_eq!(silent(&state, true, 41), "4");
         assert_eq!(silent(&state, false, 42), "");
+    }
+
+    #[test]
+    fn members_from_before_the_join_are_not_remembered() {
+        let (mut state, mut absent) = (balanced_cluster(3, 1), Absent::new(NodeId(3)));
+        state.members.values_mut().for_each(|it| it.address = it.node.0.to_string());
+        for missing in [NodeId(3), NodeId(2)] {
+            let mut state = state.clone();
+            state.members.remove(&missing);
+            absent.observe(&state, &[NodeId(1), NodeId(3)].into(), false, Instant::now());
+        }
+        assert_eq!(Vec::from_iter(absent.addresses.keys()), ["1", "3"]);
     }
 }

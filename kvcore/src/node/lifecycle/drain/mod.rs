@@ -81,7 +81,7 @@ pub(super) async fn before_stop(core: &Core, drain: &Drain, limit: Duration) {
     let outcome = loop {
         match drain.status().outcome(began.elapsed() >= limit) {
             Some(outcome) => break outcome,
-            None => tokio::time::sleep(PERIOD).await,
+            None => tokio::time::sleep(PERIOD.min(limit.saturating_sub(began.elapsed()))).await,
         }
     };
     match outcome {
@@ -98,7 +98,8 @@ pub(super) async fn before_stop(core: &Core, drain: &Drain, limit: Duration) {
 
 async fn follow_requests(core: &Core, drain: &Drain) {
     let (cluster, process) = (&core.cluster, &core.cluster.process);
-    let (mut absent, mut attempt, mut watch) = (Absent::default(), None, cluster.metadata.watch());
+    let (mut absent, mut attempt, mut watch) =
+        (Absent::new(cluster.node), None, cluster.metadata.watch());
     loop {
         let state = watch.borrow_and_update().clone();
         absent.observe(&state, &cluster.routable(), attempt.is_some(), Instant::now());
@@ -242,7 +243,9 @@ async fn as_last_member(core: &Core, absent: &Absent, drain: &Drain) -> DrainSta
 fn obstacle(cluster: &ClusterView, absent: &Absent) -> String {
     let silent = absent.silent().take(LISTED).join(", ");
     if !silent.is_empty() {
-        format!("the members at {silent} do not answer; check them and the network")
+        format!(
+            "the members at {silent} do not answer; unless they are still starting, check them and the network"
+        )
     } else if !cluster.metadata.group().has_working_leader() {
         "the cluster has no quorum; check the other members".into()
     } else if cluster.peer_health.lock().values().any(|it| it.full || it.stalled) {
