@@ -4,6 +4,8 @@ import distkv
 import pytest
 from instances import Instances, cluster_of, is_whole, until
 
+MISMATCH = "given=`staging` found=`shop`"
+
 
 def flags(service: Instances, name: str | None, expect: int = 2) -> list[str]:
     named = [f"--cluster-name={name}"] if name else []
@@ -30,12 +32,12 @@ def test_only_another_name_is_refused(service: Instances) -> None:
     address = service.address(0)
     service.shared(0, cluster_name="shop", join=[], bootstrap_expect=None).put("key", "value")
     for location in (address, service.dir(0)):
-        with pytest.raises(distkv.WrongClusterError, match="shop, staging"):
+        with pytest.raises(distkv.WrongClusterError, match=MISMATCH):
             distkv.connect(f"distkv://{location}?cluster_name=staging")
         for name in ("shop", None):
             with distkv.connect(location, cluster_name=name) as db:
                 assert db.get("key") == b"value"
-    with pytest.raises(distkv.WrongClusterError, match="staging, shop"):
+    with pytest.raises(distkv.WrongClusterError, match=MISMATCH):
         distkv.Node(join=address, bootstrap=True, cluster_name="staging")
     get, env = ["get", "key", "--endpoints", address], service.env | {"DISTKV_CLUSTER_NAME": "staging"}
     assert service.run(*get, env=env).wait() == 1
@@ -47,14 +49,14 @@ def test_a_deploy_names_a_cluster_and_a_rollback_removes_the_name(service: Insta
     nodes[2].close()
     named = service.node(2, cluster_name="shop")
     until(lambda: not accepts(unnamed, "staging"))
-    with pytest.raises(distkv.WrongClusterError, match="staging, shop"):
+    with pytest.raises(distkv.WrongClusterError, match=MISMATCH):
         service.node(3, join=unnamed, bootstrap_expect=None, cluster_name="staging")
     nodes[1].close()
     with pytest.raises(distkv.WrongClusterError, match="the other members have another cluster_name"):
         service.node(1, join=[], bootstrap_expect=None, cluster_name="shpo")
     assert is_whole(service.node(1).client())
     named.close()
-    with pytest.raises(distkv.WrongClusterError, match="staging, shop"):
+    with pytest.raises(distkv.WrongClusterError, match=MISMATCH):
         distkv.open(service.dir(2), cluster_name="staging")
     with distkv.open(service.dir(2)):
         assert not accepts(service.address(2), "staging")
@@ -82,7 +84,7 @@ def test_a_deploy_with_another_name_creates_no_cluster(service: Instances, capfd
     service.three(cluster_name="shop")
     service.publish(range(4))
     assert service.serve(3, *flags(service, "shpo", expect=1), "--start-timeout=2").stdout.readline() == ""
-    assert "shpo, shop" in capfd.readouterr().err
+    assert "given=`shpo` found=`shop`" in capfd.readouterr().err
 
 
 def test_an_unnamed_cluster_is_joined_only_if_the_name_lists_it(service: Instances) -> None:

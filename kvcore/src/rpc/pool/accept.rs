@@ -51,7 +51,7 @@ impl Inner {
                 connection.identify(user.as_ref(), &hello.process, true);
             }
             let admitted =
-                allowed.and_then(|origin| inner.admit(hello, origin)).inspect_err(|error| {
+                allowed.and_then(|origin| inner.admit(hello, origin, false)).inspect_err(|error| {
                     // The handler logs denials.
                     if !error.kind().is_denial()
                         && (!from_node || Rejection::of(error) != Some(Rejection::Opening))

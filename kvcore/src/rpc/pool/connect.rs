@@ -115,7 +115,7 @@ async fn establish(
     handshake::send(&mut outgoing, frame::Body::Hello(ours)).await?;
     let theirs = handshake::receive(&mut incoming).await?;
     let (caller, sequences, name) = upgrade()?
-        .admit(theirs, Origin { principal, ..Origin::default() })
+        .admit(theirs, Origin { principal, ..Origin::default() }, true)
         .map_err(rejection_to_unavailable)?;
     match target {
         Target::Node(node) | Target::Bulk(node) if caller.node != Some(*node) => {

@@ -122,11 +122,11 @@ async fn a_client_gets_no_link_to_a_node_that_has_no_cluster_yet() {
         assert_eq!(client.error_calling(&node.address).await, Kind::Unavailable);
         // An older node would answer the handshake.
         let hello = identity(2, 0, "").hello(false, 0);
-        assert!(client.pool.0.admit(hello, Origin::LOCAL).is_err());
+        assert!(client.pool.0.admit(hello, Origin::LOCAL, true).is_err());
         client.clock.0.store(100_000, Ordering::SeqCst);
     }
     // An older client would accept the answer.
-    assert!(node.pool.0.admit(identity(0, 8, "").hello(false, 0), Origin::LOCAL).is_err());
+    assert!(node.pool.0.admit(identity(0, 8, "").hello(false, 0), Origin::LOCAL, false).is_err());
     assert_eq!(fresh.pool.probe(&node.address).await.unwrap().cluster, None);
 
     node.pool.set_cluster(ClusterId(9));

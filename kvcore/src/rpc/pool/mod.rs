@@ -339,11 +339,11 @@ impl Inner {
     }
 
     /// Validates a handshake. A client without a cluster adopts the peer's.
-    fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
+    fn admit(&self, hello: Hello, origin: Origin, dialed: bool) -> Result<Admitted> {
         let mut identity = self.identity.lock();
         // The name comes first, because a client passes over another name but not over another cluster id.
         let mut naming = self.naming.lock();
-        naming.check(&hello)?;
+        naming.check(&hello, dialed)?;
         let caller = identity.admit(hello.clone(), self.env.clock.wall_ms())?;
         // A client's link is never checked again, so the node must already have its cluster. Both sides enforce
         // that, because the other may be an older version.

@@ -24,9 +24,13 @@ impl Naming {
         self.given.clone().or_else(|| self.adopted.upgrade().as_deref().cloned())
     }
 
-    /// Refuses a peer with another name.
-    pub(super) fn check(&self, hello: &Hello) -> Result<()> {
-        cluster_name::check(self.current().as_deref(), name_in(hello)?)
+    /// Refuses a peer with another name. `dialed` is whether this side has opened the connection.
+    pub(super) fn check(&self, hello: &Hello, dialed: bool) -> Result<()> {
+        let (ours, theirs) = (self.current(), name_in(hello)?);
+        match dialed {
+            true => cluster_name::check(ours.as_deref(), theirs),
+            false => cluster_name::check(theirs, ours.as_deref()),
+        }
     }
 
     /// Adopts the name of a node that has passed the check, until the result is dropped.

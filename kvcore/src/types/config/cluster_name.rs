@@ -18,12 +18,13 @@ pub(crate) fn validate(name: &str) -> Result<()> {
     Err(Error::invalid_argument(cause).with("cluster_name", shown))
 }
 
-/// Fails with `WrongCluster` if both sides have a name and the two differ. Either side may get the message.
-pub(crate) fn check(one: Option<&str>, other: Option<&str>) -> Result<()> {
-    match one.zip(other).filter(|(one, other)| one != other) {
-        Some((one, other)) => {
+/// Fails with `WrongCluster` if both sides have a name and the two differ. The name of the side that connects or opens is
+/// `given`, and that of the node or directory is `found`. Either side may get the message.
+pub(crate) fn check(given: Option<&str>, found: Option<&str>) -> Result<()> {
+    match given.zip(found).filter(|(given, found)| given != found) {
+        Some((given, found)) => {
             let message = format!("{MISMATCH}; check cluster_name and the address");
-            Err(Error::new(Kind::WrongCluster, message).with("names", format!("{one}, {other}")))
+            Err(Error::new(Kind::WrongCluster, message).with("given", given).with("found", found))
         }
         None => Ok(()),
     }
