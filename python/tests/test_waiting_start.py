@@ -16,9 +16,13 @@ def start(service: Instances, n: int, **settings: object) -> "subprocess.Popen[s
     return process
 
 
-def warning(process: "subprocess.Popen[str]", text: str) -> str:
+def warning(process: "subprocess.Popen[str]", text: str, never: str | None = None) -> str:
     assert process.stderr
-    return next(line for line in process.stderr if "is waiting for" in line and text in line)
+    for line in process.stderr:
+        assert not (never and never in line), line
+        if "is waiting for" in line and text in line:
+            return line
+    pytest.fail(f"no warning has {text!r}")
 
 
 def block_lookups(service: Instances, records: str = "records") -> None:
@@ -34,7 +38,7 @@ def test_workers_name_the_crashed_instances_that_block_a_bootstrap(service: Inst
     host = start(service, 0, **settings)
     until((service.dir(0) / "identity.json").exists)
     worker = start(service, 0, **settings)
-    line = warning(host, "delete those instances")
+    line = warning(host, "delete those instances", never="shared store")
     assert f"({service.ip(1)})" in line
     assert f"({service.ip(2)})" in line
     assert str(service.dir(0)) in warning(worker, "shared store")

@@ -49,13 +49,14 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
     }
     let started = prepare(&mut options)
         .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone(), false)?)));
-    let (runtime, (participant, hosts)) = match started {
+    let (runtime, (participant, hosts, waiting)) = match started {
         Ok(started) => started,
         Err(error) => return Op::ready(Err(error)),
     };
     let handle = runtime.handle().clone();
     let target = Target::SharedStore(Box::new(options.clone()));
-    let (connecting, tracked) = starts::track(&options, Box::pin(connect(options.clone(), hosts)));
+    let (connecting, tracked) =
+        starts::track(&options, Box::pin(connect(options.clone(), hosts, waiting)));
     Op::spawn_with_finalizer(&handle, connecting, move |connected| match connected {
         Ok((pool, router)) => {
             Ok(Client::routed(pool, router, target, client, runtime, Some(participant)))
@@ -69,7 +70,11 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
 }
 
 /// Connects to the host, and follows it from then on.
-async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router)> {
+async fn connect(
+    options: NodeOptions,
+    mut hosts: Hosts,
+    waiting: Waiting,
+) -> Result<(Pool, Router)> {
     let name = options.cluster_name.clone();
     let options = blocking(move || with_recorded_settings(options)).await?;
     let security = Security {
@@ -83,9 +88,6 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
     let deadline = Instant::now() + options.start_timeout + CONNECT_TIMEOUT;
     let mut failure = None;
     let dir = options.data_dir.as_deref().unwrap_or("".as_ref()).display();
-    let waiting = Waiting::new(format_args!(
-        "the node of the shared store to start; the process that runs it logs the cause data_dir=`{dir}`"
-    ));
     let connecting = async {
         loop {
             let host = match hosts.wait_for(Option::is_some).await.as_deref() {
@@ -134,7 +136,7 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
 
 /// Makes a forked child a participant of its parent's store. Call it inside a runtime.
 pub(super) fn rejoin(options: &NodeOptions, router: &Router) -> Result<Participant> {
-    let (participant, hosts) = start_participant(options.clone(), true)?;
+    let (participant, hosts, _) = start_participant(options.clone(), true)?;
     tokio::spawn(follow(router.clone(), hosts, router.endpoints()));
     Ok(participant)
 }

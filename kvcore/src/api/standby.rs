@@ -19,7 +19,9 @@ use super::node::Node;
 use super::participant::Participant;
 use super::process::system;
 use crate::client::HostedNode;
-use crate::node::{HostOutcome, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
+use crate::node::{
+    HostOutcome, SharedFile, SharedHost, SharedUsers, Waiting, with_recorded_settings,
+};
 use crate::types::config::NodeOptions;
 use crate::types::os::warn_of_data_at_risk;
 use crate::types::{Error, Kind, Result};
@@ -40,11 +42,16 @@ const LINGER: Duration = Duration::from_secs(2);
 /// The latest host, or why this participant could not become it.
 pub(super) type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
 
-/// `inherited` is whether the store was opened before a fork.
+/// `inherited` is whether the store was opened before a fork. Also returns what an open waits for.
 pub(super) fn start_participant(
     mut options: NodeOptions,
     inherited: bool,
-) -> Result<(Participant, Hosts)> {
+) -> Result<(Participant, Hosts, Waiting)> {
+    let dir = options.data_dir.as_deref().unwrap_or("".as_ref()).display();
+    let waiting = Waiting::new(format_args!(
+        "the node of the shared store to start; the process that runs it logs the cause data_dir=`{dir}`"
+    ));
+    let reason = waiting.clone();
     let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
     let node = Arc::<HostedNode>::default();
     let requests = Arc::new(SharedDrain::new(&options, inherited));
@@ -71,6 +78,7 @@ pub(super) fn start_participant(
                     drainer,
                     publish,
                     stopped,
+                    waiting,
                     registers_as_user,
                     initial_outcome,
                 }
@@ -82,7 +90,7 @@ pub(super) fn start_participant(
     };
     let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
     let thread = thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
-    Ok((Participant { stop, thread, node, drainer: handle }, hosts))
+    Ok((Participant { stop, thread, node, drainer: handle }, hosts, reason))
 }
 
 struct Standby {
@@ -94,6 +102,7 @@ struct Standby {
     hosted: Arc<HostedNode>,
     publish: watch::Sender<Option<Result<SharedHost>>>,
     stopped: Receiver<()>,
+    waiting: Waiting,
     /// Whether this service process registers as a user. After a failed start, it does so only if another one has.
     registers_as_user: bool,
     /// The host's outcome record that existed when this participant started.
@@ -155,13 +164,7 @@ impl Standby {
             self.users.set_outcome(None);
         }
         let with_key = with_recorded_settings(self.options.clone())?.same_user_only;
-        let starting = Node::launch(self.options.clone(), false);
-        while !starting.is_ready_within(POLL)? {
-            if self.stops_within(Duration::ZERO) {
-                starting.cancel();
-            }
-        }
-        let node = starting.wait()?;
+        let node = self.waiting.suspended(|| self.start_node())?;
         self.registers_as_user = self.options.has_network_settings();
         let hosted = self.hosted.provide(node.local(), || self.host(&node, with_key));
         let closed = if hosted.is_ok() && self.closes_last() {
@@ -173,6 +176,16 @@ impl Standby {
             tracing::warn!(%error, "the node of the shared store did not close cleanly");
         }
         hosted
+    }
+
+    fn start_node(&self) -> Result<Node> {
+        let starting = Node::launch(self.options.clone(), false);
+        while !starting.is_ready_within(POLL)? {
+            if self.stops_within(Duration::ZERO) {
+                starting.cancel();
+            }
+        }
+        starting.wait()
     }
 
     /// A participant without settings does not take over an ephemeral node: that would undo the service's drain.

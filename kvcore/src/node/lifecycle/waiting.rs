@@ -16,15 +16,24 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The current reason, which completes "waiting for". Clones share it.
 #[derive(Clone)]
-pub(crate) struct Waiting(Arc<Mutex<String>>);
+pub(crate) struct Waiting(Arc<Mutex<Option<String>>>);
 
 impl Waiting {
     pub(crate) fn new(reason: impl Display) -> Waiting {
-        Waiting(Arc::new(Mutex::new(reason.to_string())))
+        Waiting(Arc::new(Mutex::new(Some(reason.to_string()))))
     }
 
     pub(crate) fn set(&self, reason: impl Display) {
-        *self.0.lock() = reason.to_string();
+        *self.0.lock() = Some(reason.to_string());
+    }
+
+    /// Makes no report while `work` runs, because that makes its own.
+    pub(crate) fn suspended<T>(&self, work: impl FnOnce() -> T) -> T {
+        let earlier = self.0.lock().take();
+        let result = work();
+        let mut reason = self.0.lock();
+        *reason = reason.take().or(earlier);
+        result
     }
 
     /// Reports the reason at intervals until `work` ends.
@@ -43,8 +52,10 @@ impl Waiting {
     async fn report(&self) {
         tokio::time::sleep(FIRST_REPORT).await;
         loop {
-            let message = format!("the start is waiting for {}", self.0.lock());
-            if !warn(message).await {
+            let reason = self.0.lock().clone();
+            if let Some(reason) = reason
+                && !warn(format!("the start is waiting for {reason}")).await
+            {
                 return;
             }
             tokio::time::sleep(REPORT_INTERVAL).await;
