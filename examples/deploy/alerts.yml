@@ -53,6 +53,14 @@ groups:
           summary: "The loss of one zone would stop partitions of {{ $labels.job }}, or its metadata group"
           description: Spread the nodes over at least three zones. `distkv health` names the zone.
 
+      - alert: DistkvQuorumOnOneMachine
+        expr: max by (job) (distkv_groups_dependent_on_one_machine) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one machine would stop partitions of {{ $labels.job }}, or its metadata group"
+          description: Spread the nodes over at least three machines. `distkv health` names the nodes that share one.
+
       - alert: DistkvReplicaLag
         expr: distkv_replica_lag_entries > 10000
         for: 10m

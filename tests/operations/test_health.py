@@ -62,6 +62,7 @@ def test_too_few_nodes_and_zones_are_warnings(site):
     wait_for_warnings(site, 'zone "a"')
     assert site.metric(first, "failures_tolerated") == 1
     assert site.metric(first, "groups_dependent_on_one_zone") == 5
+    assert site.metric(first, "groups_dependent_on_one_machine") == 0  # loopback addresses are exempt
 
 
 def test_the_risks_of_another_node_are_warnings(site):

@@ -77,7 +77,10 @@ impl Voters {
     }
 
     /// Voters on one machine whose loss would break the quorum.
-    fn on_critical_machine(&self, state: &State) -> Option<Vec<NodeId>> {
+    pub(crate) fn on_critical_machine(&self, state: &State) -> Option<Vec<NodeId>> {
+        if is_meant_for_one_machine(state) {
+            return None;
+        }
         let nodes = || self.replicas.iter().map(|it| it.node).sorted();
         let beside = |node| Vec::from_iter(nodes().filter(|it| state.share_machine(*it, node)));
         nodes().map(beside).find(|it| it.len() > 1 && it.len() * 2 >= self.replicas.len())
@@ -128,14 +131,15 @@ pub(super) fn member_warnings(
 }
 
 /// A cluster that uses only one machine's loopback addresses is meant to run there.
-fn shared_machine(state: &State, groups: &[Voters]) -> Option<String> {
+fn is_meant_for_one_machine(state: &State) -> bool {
     let loopback = |it: &Member| {
         it.address.starts_with("localhost:")
             || it.address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
     };
-    if state.machines.values().all_equal() && state.members.values().all(loopback) {
-        return None;
-    }
+    state.machines.values().all_equal() && state.members.values().all(loopback)
+}
+
+fn shared_machine(state: &State, groups: &[Voters]) -> Option<String> {
     let nodes = groups.iter().find_map(|group| group.on_critical_machine(state))?;
     let exposed =
         Vec::from_iter(groups.iter().filter(|it| it.on_critical_machine(state).is_some()));

@@ -63,6 +63,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let tolerated =
         groups.iter().map(|group| group.failures_tolerated(|it| routable.contains(&it.node))).min();
     let zone_dependent = groups.iter().filter_map(|group| group.critical_zone(&state)).count();
+    let machine_dependent = groups.iter().filter_map(|it| it.on_critical_machine(&state)).count();
     #[rustfmt::skip]
     let table = [
         ("members", count(state.active().count()), "Members of the cluster, without dead ones that hold no replica."),
@@ -74,6 +75,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("partitions_under_replicated", count(under_replicated(&core.cluster)), "Partitions with fewer reachable replicas than they should have."),
         ("failures_tolerated", tolerated.and_then(count), "How many more nodes may fail before some group has no quorum."),
         ("groups_dependent_on_one_zone", count(zone_dependent), "Partitions, and the metadata group, that have several voters in one zone and no quorum without it."),
+        ("groups_dependent_on_one_machine", count(machine_dependent), "Partitions, and the metadata group, that have several voters on one machine and no quorum without it."),
         ("replicas", count(status.replicas), "Replicas on this node."),
         ("replicas_lagging", count(status.lagging), "Replicas of this node that are missing, stopped or behind."),
         ("replicas_corrupt", count(status.damaged), "Corrupt replicas of this node that await replacement."),
