@@ -294,9 +294,9 @@ compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and da
 test-deploy: build ### test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
 
-# The runs mostly wait for grace periods, so all start together.
-test-rollout: JOBS ?= 11
-test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=11 at once, or RUN=celery-hook
+# The runs mostly wait for grace periods, so more of them run at once than there are cores.
+test-rollout: JOBS ?= 4
+test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=4 at once, or RUN=celery-hook
 	scripts/older.sh 9a82615f library >/dev/null
 	.venv/bin/python -m pytest $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
 
