@@ -13,7 +13,7 @@ import time
 import traceback
 from collections.abc import Callable
 
-from . import _gevent, _native, _uwsgi
+from . import _gevent, _native, _threads, _uwsgi
 
 # A greenlet's pause between polls grows from the first to the second while there are no records.
 _POLL_SECONDS = 0.1
@@ -162,7 +162,7 @@ def start() -> None:
         return
     _forwarder = _Forwarder()
     try:
-        _thread.start_new_thread(_forwarder.run, ())
+        _thread.start_new_thread(_threads.without_signals(_forwarder.run), ())
     except RuntimeError:  # during interpreter shutdown the store works without logs
         _forwarder = None
 

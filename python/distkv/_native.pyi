@@ -58,6 +58,7 @@ __all__ = [
     "Watch",
     "__version__",
     "_panic",
+    "block_signals",
     "close_all",
     "close_before_uwsgi_reload",
     "connect",
@@ -155,6 +156,9 @@ def verify_backup(path: FilePath) -> BackupInfo:
     """Reads a backup file completely, checks it, and returns a `BackupInfo`. CorruptionError if it is truncated or
     corrupt, InvalidArgumentError if it cannot be opened or is not a backup.
     """
+
+def block_signals() -> None:
+    """For a thread that the package has started: leaves the signals for the process to the program's threads."""
 
 def close_all() -> None:
     """Closes all open handles, newest first, so that clients close before their nodes. Called at interpreter exit."""

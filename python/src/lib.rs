@@ -65,6 +65,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(backup::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
     module.add_function(wrap_pyfunction!(process_exit::close_before_uwsgi_reload, module)?)?;
+    module.add_function(wrap_pyfunction!(sigterm::block_signals, module)?)?;
     module.add_function(wrap_pyfunction!(sigterm::deliver_sigterm, module)?)?;
     module.add_function(wrap_pyfunction!(sigterm::parent::drain_children, module)?)?;
     module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;

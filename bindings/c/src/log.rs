@@ -134,6 +134,7 @@ impl Worker {
     }
 
     fn run(&self, logs: &Logs, handler: &Handler, previous: Option<Arc<Worker>>) {
+        kvcore::api::block_signals();
         ON_LOG_THREAD.set(true);
         if let Some(previous) = previous {
             previous.join();

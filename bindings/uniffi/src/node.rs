@@ -11,6 +11,12 @@ use crate::error::CallError;
 use crate::options::NodeOptions;
 use crate::record::Export;
 
+/// For the JVM: keeps the library's threads from blocking other signals, whose mask its own threads would inherit.
+#[uniffi::export]
+pub fn block_only_sigpipe() {
+    kvcore::api::block_only_sigpipe();
+}
+
 /// For a shutdown hook: cancels the starts of ephemeral nodes, and blocks until those have drained.
 #[uniffi::export]
 pub fn cancel_ephemeral_starts() {

@@ -98,6 +98,8 @@ pub use crate::types::consumer::{ClaimOptions, JobOutcome, WorkerOptions};
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
 pub use crate::types::key_groups::Colocation;
 pub use crate::types::limits;
+#[doc(hidden)]
+pub use crate::types::os::{block_only_sigpipe, block_signals};
 pub use crate::types::queue::{DEDUP_WINDOW, DeadJob, QueueInfo, QueueStats};
 pub use crate::types::transaction::Check;
 pub use crate::types::{

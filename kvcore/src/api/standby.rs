@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::drain::{Drainer, SharedDrain};
-use super::execution::runtime::block_sigpipe;
 use super::node::Node;
 use super::participant::Participant;
 use super::process::system;
@@ -23,7 +22,7 @@ use crate::node::{
     HostOutcome, SharedFile, SharedHost, SharedUsers, Waiting, with_recorded_settings,
 };
 use crate::types::config::NodeOptions;
-use crate::types::os::warn_of_data_at_risk;
+use crate::types::os::{block_signals, warn_of_data_at_risk};
 use crate::types::{Error, Kind, Result};
 
 /// How often a participant checks for a free lock or a new host.
@@ -58,7 +57,7 @@ pub(super) fn start_participant(
     let handle = Drainer::of_shared_store(requests.clone());
     let (hosted, drainer, registration) = (node.clone(), handle.clone(), handle.register());
     let run = move || {
-        block_sigpipe();
+        block_signals();
         let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
         let opened = file.and_then(|file| {
             let users = Arc::new(SharedUsers::open(file.dir())?);

@@ -6,14 +6,13 @@ Such a thread also makes the first connection, which can take much longer than a
 
 import logging
 import os
-import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import ParamSpec, TypeVar
 
 import distkv
-from distkv import _uwsgi
+from distkv import _threads, _uwsgi
 
 from ._member import wait_while
 from ._namespace import Namespace
@@ -104,7 +103,7 @@ class _Probe:
             return self
         if (current := _probes.setdefault(self._store, self)) is self:
             try:
-                threading.Thread(target=self._run, name="distkv-probe", daemon=True).start()
+                _threads.start("distkv-probe", self._run)
             except RuntimeError:  # no thread can start during interpreter shutdown
                 self.end()
         return current

@@ -5,12 +5,11 @@ import copy
 import logging
 import os
 import re
-import threading
 import time
 from collections.abc import Callable
 
 import distkv
-from distkv import _gevent
+from distkv import _gevent, _threads
 
 # Node settings can only be in a directory's URL.
 _MEMBER_URL = re.compile(
@@ -49,7 +48,7 @@ class Starter:
     def start(self) -> None:
         """Starts the thread, and waits briefly for its first attempt."""
         try:
-            threading.Thread(target=self._run, name="distkv-start", daemon=True).start()
+            _threads.start("distkv-start", self._run)
         except RuntimeError:  # no thread can start during interpreter shutdown
             self._ended = True
             return

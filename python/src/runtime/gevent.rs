@@ -112,6 +112,7 @@ pub fn run_blocking<T: Send + 'static>(
     };
     let run_here = run.clone();
     let thread = std::thread::Builder::new().name("distkv-blocking".into()).spawn(move || {
+        kvcore::api::block_signals();
         let _wake = OnDrop(Some(wake));
         run()
     });

@@ -159,6 +159,7 @@ pub fn print_logs(py: Python<'_>, also_info: bool) -> PyResult<()> {
         // A forked child could inherit the lock of `stderr()`.
         let mut stderr = File::from(std::io::stderr().as_fd().try_clone_to_owned()?);
         std::thread::Builder::new().name("distkv-logs".into()).spawn(move || {
+            kvcore::api::block_signals();
             // This process never ends its subscription, so `None` is an interrupt.
             for record in std::iter::repeat_with(|| logs.next()).flatten() {
                 let line = format!("{}: {}\n", record.logger, record.message);

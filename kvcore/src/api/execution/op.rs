@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use super::runtime::block_sigpipe;
+use crate::types::os::block_signals;
 use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
@@ -141,7 +141,7 @@ impl<T: Send + 'static> Op<T> {
         let shared = Shared::pending(None);
         let completer = Completer { shared: shared.clone() };
         let run = move || {
-            block_sigpipe();
+            block_signals();
             completer.complete(work());
         };
         match std::thread::Builder::new().name(name.into()).spawn(run) {

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
 use tokio::runtime::{Builder, EnterGuard, Handle};
 
 use super::callbacks::CallbackQueue;
 use crate::api::process::fork;
+use crate::types::os::block_signals;
 use crate::types::{Error, Kind, Result};
 
 /// How long shutdown waits for blocking tasks.
@@ -39,7 +39,7 @@ impl Runtime {
             .thread_name(name)
             .thread_keep_alive(THREAD_KEEP_ALIVE)
             .on_thread_start(move || {
-                block_sigpipe();
+                block_signals();
                 callbacks.set_current();
             })
             .enable_all()
@@ -91,16 +91,6 @@ impl Runtime {
     }
 }
 
-/// Blocks SIGPIPE on this thread, so a write to a closed connection fails instead of killing the process. Unlike Rust
-/// and Python, C programs do not ignore it by default. The host's handlers and threads are unaffected.
-pub(in crate::api) fn block_sigpipe() {
-    let mut signals = SigSet::empty();
-    signals.add(Signal::SIGPIPE);
-    if let Err(error) = signals.thread_block() {
-        tracing::warn!(%error, "SIGPIPE is not blocked on a thread of the library");
-    }
-}
-
 /// Enters a runtime on the caller's thread; `None` in an exit handler, where tokio's thread-local state is gone.
 pub(in crate::api) fn enter(handle: &Handle) -> Option<EnterGuard<'_>> {
     let gone = Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed());
@@ -127,17 +117,22 @@ impl Drop for Runtime {
 
 #[cfg(test)]
 mod tests {
+    use nix::sys::signal::{SigSet, Signal};
+
     use super::*;
 
     #[test]
-    fn sigpipe_is_blocked_only_on_runtime_threads() {
+    fn signals_are_blocked_only_on_runtime_threads() {
         let runtime = Runtime::start("distkv-test", 1).unwrap();
-        let blocked = || SigSet::thread_get_mask().unwrap().contains(Signal::SIGPIPE);
-        assert!(!blocked(), "the host's signal mask must not change");
+        let blocked = || {
+            let mask = SigSet::thread_get_mask().unwrap();
+            [Signal::SIGPIPE, Signal::SIGTERM, Signal::SIGSEGV].map(|it| mask.contains(it))
+        };
+        assert_eq!(blocked(), [false; 3], "the host's signal mask must not change");
         let worker = runtime.handle().spawn(async move { blocked() });
         let helper = runtime.handle().spawn_blocking(blocked);
         let both = runtime.handle().block_on(async { (worker.await, helper.await) });
-        assert!(both.0.unwrap() && both.1.unwrap());
+        assert_eq!([both.0.unwrap(), both.1.unwrap()], [[true, true, false]; 2]);
     }
 
     #[cfg(target_os = "linux")]

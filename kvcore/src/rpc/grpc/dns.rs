@@ -93,6 +93,7 @@ impl Resolver {
                 let (sender, found) = oneshot::channel();
                 let (resolver, name) = (self.clone(), name.clone());
                 let look_up = move || {
+                    crate::types::os::block_signals();
                     let found = system(&name).map_err(Arc::new);
                     resolver.remember(&name, &found);
                     resolver.in_flight.lock().remove(&name);

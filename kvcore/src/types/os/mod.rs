@@ -5,6 +5,7 @@
 //! - `ownership` gives the files that root creates to the owner of their directory.
 //! - `platform` holds the calls that differ between operating systems, and `apple` the unsafe ones among them.
 //! - `resources` reads the limits on memory and file descriptors, and CPU times.
+//! - `signals` keeps the host's signals away from the library's threads.
 //! - `warning` writes warnings to the log or to stderr.
 //!
 //! All calls may block, and none changes a setting of the host process.
@@ -17,6 +18,7 @@ mod inheritance;
 mod ownership;
 mod platform;
 mod resources;
+mod signals;
 mod warning;
 
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
@@ -30,4 +32,5 @@ pub(crate) use platform::{
 pub(crate) use resources::{
     cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,
 };
+pub use signals::{block_only_sigpipe, block_signals};
 pub(crate) use warning::{print_warning, warn_of_data_at_risk, warn_of_usage};

@@ -11,6 +11,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 import distkv
+from distkv import _threads
 
 from ._store import RETRY_SECONDS, TRANSIENT, Store, log
 
@@ -54,7 +55,7 @@ class _Writer(ABC, Generic[_T]):
             start, self._running = not self._running, True
         if start:
             try:
-                threading.Thread(target=self._run, name="distkv-write", daemon=True).start()
+                _threads.start("distkv-write", self._run)
             except RuntimeError:  # no thread can start during interpreter shutdown, which returns claimed jobs
                 self._running = False
 

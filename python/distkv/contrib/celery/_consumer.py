@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeAlias
 
 import distkv
+from distkv import _threads
 
 from . import _routes
 from ._background import Acknowledger
@@ -47,7 +48,7 @@ class Consumer:
         self._cancelled = False
         self._error: Exception | None = None
         self._kept = time.monotonic()
-        threading.Thread(target=self._run, name="distkv-consume", daemon=True).start()
+        _threads.start("distkv-consume", self._run)
 
     def cancel(self) -> None:
         """Returns the jobs that were not delivered. The thread ends after its current claim, whose job it returns."""

@@ -153,13 +153,3 @@ pub fn send_to_thread() {
     // SAFETY: the call takes no pointers.
     unsafe { libc::raise(SIGTERM) };
 }
-
-/// Keeps handlers from running on this thread.
-pub fn block_signals() {
-    // SAFETY: the set is initialized before it is used.
-    unsafe {
-        let mut signals = zeroed();
-        libc::sigfillset(&mut signals);
-        libc::pthread_sigmask(libc::SIG_BLOCK, &signals, ptr::null_mut());
-    }
-}

@@ -87,7 +87,7 @@ fn must_drain() -> bool {
 }
 
 fn watch() {
-    action::block_signals();
+    api::block_signals();
     loop {
         let panicked = std::panic::catch_unwind(poll_while_open).is_err();
         action::restore();
@@ -157,6 +157,12 @@ fn defer(from_this_process: bool) -> bool {
     }
     PENDING.store(true, SeqCst);
     must_drain() || !PENDING.swap(false, SeqCst)
+}
+
+/// For a thread that the package has started: leaves the signals for the process to the program's threads.
+#[pyfunction]
+pub fn block_signals() {
+    api::block_signals();
 }
 
 /// At exit: waits for the drain and runs the program's handler, if a signal is still delayed.

@@ -29,6 +29,7 @@ internal object Library {
             uniffiEnsureInitialized()
             val found = direct()
             check(found == Direct.VERSION) { "it is of another build than this jar direct=`$found` expected=`${Direct.VERSION}`" }
+            io.distkv.ffi.blockOnlySigpipe()
             // A thread of the library that calls back stays known to the JVM until it ends: to make it known each time takes
             // longer than most calls.
             Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false, "distkv"))
