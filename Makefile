@@ -62,17 +62,16 @@ compile-program:
 	$(RELEASE) cargo build --release --locked -p distkv-standalone
 	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY)
 
-$(LIBRARY) &: $(CORE) $(call sources,bindings/c) | setup
+$(LIBRARY) &: $(CORE) scripts/prelink.sh $(call sources,bindings/c) | setup
 	$(call cached,library,$(LIBRARY))
 	@ln -sfn $(SHARED) dist/lib/$(SONAME)
 	@ln -sfn $(SONAME) dist/lib/libdistkv.so
 
-# Cargo leaves the standard library's debug information and bitcode in a static library.
 compile-library:
 	$(RELEASE) cargo build --release --locked -p distkv-c
 	@$(ENV) out=$$CARGO_TARGET_DIR/release; \
 	install -D -m 755 "$$out/libdistkv.so" dist/lib/$(SHARED); \
-	objcopy --strip-debug --remove-section=.llvmbc --remove-section=.llvmcmd "$$out/libdistkv.a" dist/lib/libdistkv.a
+	scripts/prelink.sh "$$out"/libdistkv.{a,so} dist/lib/libdistkv.a
 
 trained: pgo
 pgo: setup ### `make build` with profile-guided optimization (15 more minutes)

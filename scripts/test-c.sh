@@ -38,9 +38,9 @@ dynamic() {
     printf '%s\n' "$found"
     grep -qF 'soname: [libdistkv.so.0]' <<<"$found" && grep -qw 'NODELETE' <<<"$found"
 }
-symbols() {
+symbols() { # OPTION LIBRARY
     diff "$repo/bindings/c/symbols.txt" \
-        <(nm -D --defined-only "$dist/lib/libdistkv.so" | awk '{ print $3 }' | LC_ALL=C sort)
+        <(nm "$1" --defined-only "$dist/lib/$2" | awk 'NF == 3 { print $3 }' | LC_ALL=C sort)
 }
 
 # Through pkg-config, as a user would, so that the .pc file is tested too.
@@ -95,8 +95,10 @@ caught() { # CODE WORDS COMMAND...
 }
 
 attempt 'soname, never unmapped' dynamic || true
-attempt 'exported symbols' symbols || true
+attempt 'exported symbols' symbols --dynamic libdistkv.so || true
+attempt 'global symbols of the static library' symbols --extern-only libdistkv.a || true
 attempt 'header alone, in C99, C11, C++11 and C++17, with gcc and clang' header_alone || true
+attempt 'discarding the results of keys is a warning' discarded_answers || true
 
 # Of its own, the sanitizer ends a program with 1, which a test might do as well.
 export ASAN_OPTIONS=exitcode=23
