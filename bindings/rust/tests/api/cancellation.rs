@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use distkv::{Db, Kind, Result, Write};
 use futures::FutureExt;
@@ -208,4 +208,21 @@ async fn streams_lose_nothing_and_end_after_an_error() -> Result<()> {
     let scanned = Vec::from_iter(db.scan("").into_iter().take(2).map(|it| it.unwrap_err().kind()));
     assert_eq!(scanned, [Kind::Closed]);
     closed
+}
+
+#[tokio::test]
+async fn a_timeout_ends_a_loop_of_local_reads() -> Result<()> {
+    let db = in_memory().await;
+    db.put("key", "value").await?;
+    let began = Instant::now();
+    let reading = async {
+        while began.elapsed() < TIMEOUT {
+            drop(db.get("key").await);
+        }
+    };
+    assert!(timeout(Duration::from_millis(20), reading).await.is_err());
+    db.close().await?;
+    let failing = async { while began.elapsed() < TIMEOUT && db.get("key").await.is_err() {} };
+    assert!(timeout(Duration::from_millis(20), failing).await.is_err());
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
 const MAX_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// How many operations that needed no wait a thread may await before one yields to its executor.
+const AWAITS_PER_YIELD: u32 = 128;
 
 /// An asynchronous operation, whose result can be taken once.
 ///
@@ -37,6 +40,8 @@ pub struct Op<T> {
 enum Work {
     /// Not cancellable.
     Done,
+    /// The caller itself, and the operation has not been polled.
+    Immediate,
     Task(AbortHandle),
     /// A request shared with other operations, on this runtime.
     Batched(Handle),
@@ -167,7 +172,7 @@ impl<T: Send + 'static> Op<T> {
     pub fn ready(result: Result<T>) -> Op<T> {
         let shared = Shared::pending(None);
         shared.finish(result);
-        Op::new(shared, Work::Done)
+        Op::new(shared, Work::Immediate)
     }
 
     /// Blocks until the operation completes, and takes the result.
@@ -263,7 +268,7 @@ impl<T: Send + 'static> Op<T> {
     pub fn cancel(&self) {
         self.shared.cancelled.store(true, Ordering::Release);
         match &self.work {
-            Work::Done => {}
+            Work::Done | Work::Immediate => {}
             Work::Task(task) => task.abort(),
             Work::Batched(runtime) => {
                 let shared = self.shared.clone();
@@ -297,7 +302,14 @@ impl Op<()> {
 impl<T> Future for Op<T> {
     type Output = Result<T>;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+        if matches!(self.work, Work::Immediate) {
+            self.work = Work::Done;
+            if must_yield() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        }
         let mut state = self.shared.state.lock();
         if let State::Pending { waker, .. } = &mut *state {
             *waker = Some(context.waker().clone());
@@ -308,6 +320,14 @@ impl<T> Future for Op<T> {
             None => Poll::Pending,
         }
     }
+}
+
+/// Lets the timers and other tasks of any executor run during a loop of local reads. Tokio's budget would not cover
+/// other executors, and would make a `block_on` inside one of its tasks hang.
+fn must_yield() -> bool {
+    thread_local!(static AWAITED: Cell<u32> = const { Cell::new(0) });
+    AWAITED.set((AWAITED.get() + 1) % AWAITS_PER_YIELD);
+    AWAITED.get() == 0
 }
 
 /// Takes a boxed future, because Tokio compiles about 10 KB of task code for each type that is spawned.
@@ -573,6 +593,19 @@ mod tests {
         let runtime = runtime();
         let op = Op::spawn(runtime.handle(), async { Ok(3) });
         assert_eq!(op.wait_for(Duration::MAX).unwrap().unwrap(), 3);
+    }
+
+    #[test]
+    fn a_loop_of_complete_operations_yields_and_loses_no_result() {
+        let mut sum = 0;
+        let mut adding = Box::pin(async {
+            for _ in 0..2 * AWAITS_PER_YIELD {
+                sum += Op::ready(Ok(1)).await.unwrap();
+            }
+        });
+        assert!(adding.as_mut().now_or_never().is_none());
+        runtime().block_on(adding);
+        assert_eq!(sum, 2 * AWAITS_PER_YIELD);
     }
 
     #[test]
