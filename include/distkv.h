@@ -1347,6 +1347,15 @@ distkv_error *distkv_answers_error(const distkv_answers *answers,
                                    size_t index);
 
 /**
+ * Fails unless every key was read or changed. A multi-key call returns NULL even if it has failed for all keys, so
+ * call this or distkv_answers_error afterwards. Since API version 14.
+ *
+ * @return NULL, or a new error for the first failed result. If other writes may have been applied, it says so, and a
+ * retryable one becomes DISTKV_TIMEOUT. DISTKV_INVALID_ARGUMENT if `answers` is NULL. Thread-safe.
+ */
+distkv_error *distkv_answers_check(const distkv_answers *answers);
+
+/**
  * Returns the key of a scan result; empty for other results. Borrowed; do not free it. Valid until
  * distkv_answers_free. Thread-safe.
  */
@@ -1388,7 +1397,7 @@ int distkv_answers_consistency(const distkv_answers *answers,
 
 /**
  * Frees the results and invalidates the slices borrowed from them. NULL does nothing. No other thread may be
- * using them.
+ * using them. The first time that a process frees results with a failure that it has not asked for, it gets a warning.
  */
 void distkv_answers_free(distkv_answers *answers);
 
@@ -1435,7 +1444,8 @@ distkv_future *distkv_client_get_many_async(const distkv_client *client,
  * @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
  * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
- *                revision of its value, distkv_answers_error its error. Free it with distkv_answers_free.
+ *                revision of its value, distkv_answers_error its error. distkv_answers_check fails if any
+ *                has one. Free it with distkv_answers_free.
  * @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
  */
 distkv_error *distkv_client_put_many(const distkv_client *client,
@@ -1498,7 +1508,7 @@ void distkv_batch_free(distkv_batch *batch);
  * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
  *                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
- *                any error. Free it with distkv_answers_free.
+ *                any error. distkv_answers_check fails if any has one. Free it with distkv_answers_free.
  * @return NULL, or, with nothing changed, DISTKV_INVALID_ARGUMENT (such as if_revision among the options),
  * DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_UNAVAILABLE;
  * or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED, DISTKV_INTERNAL.

@@ -80,6 +80,14 @@ header_alone() {
         done
     done
 }
+discarded_answers() {
+    local compiler
+    for compiler in g++ clang++; do
+        "$compiler" -std=c++17 -fsyntax-only "-I$dist/include" -x c++ - 2>&1 \
+            <<<'#include <distkv.hpp>
+void f(distkv::client &client) { client.put_many({{"a", "b"}}).value(); }' | grep nodiscard || return
+    done
+}
 
 memcheck() {
     # With a cache of stacks, valgrind attributes the memory of a running thread to one that has ended.

@@ -76,9 +76,7 @@ int main(void)
                                distkv_slice_text("Prague")};
     distkv_answers *answers = NULL;
     check(distkv_client_put_many(client, countries, capitals, 3, NULL, &answers), "put_many");
-    for (size_t i = 0; i < distkv_answers_len(answers); i++) {
-        check(distkv_answers_error(answers, i), "put");
-    }
+    check(distkv_answers_check(answers), "put");
     distkv_answers_free(answers);
 
     /* A scan goes through keys in their order. What it lends is valid until the next step. */

@@ -233,7 +233,7 @@ public:
     }
 
     /// Sets the values of many keys: pairs in braces, or a range of pairs, such as std::map<std::string, std::string>.
-    /// Returns their new revisions. As `batch`, with only puts.
+    /// Returns a result with the new revision for each; `all()` fails if one does. As `batch`, with only puts.
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     result<answers<std::uint64_t>> put_many(const Pairs &pairs, time_limit timeout = {}) const
     {
@@ -268,7 +268,7 @@ public:
     }
 
     /// Applies a batch. Changes within one root partition are atomic; root partitions are independent of each other.
-    /// The batch itself is not modified.
+    /// Each change has its own result; `all()` fails if one does. The batch itself is not modified.
     result<answers<change>> batch(const distkv::batch &changes, time_limit timeout = {}) const
     {
         distkv_answers *made = nullptr;

@@ -10,8 +10,10 @@
 #include <memory>
 #include <optional>
 #include <stdexcept>
+#include <string>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "../distkv.h"
 
@@ -68,6 +70,22 @@ public:
     }
 
 private:
+    template <class T>
+    friend class result;
+
+    /// This error of one key as that of a multi-key write whose other keys may have been applied.
+    error partly_applied() const
+    {
+        error whole = *this;
+        if (!maybe_applied_) {
+            static_cast<std::runtime_error &>(whole) =
+                std::runtime_error(std::string("a write failed, and others may have been applied: ") + what());
+            whole.code_ = retryable_ ? errc::timeout : code_;
+            whole.maybe_applied_ = retryable_;
+        }
+        return whole;
+    }
+
     struct free {
         void operator()(distkv_error *error) const noexcept { distkv_error_free(error); }
     };
@@ -90,6 +108,12 @@ private:
 };
 
 namespace detail {
+
+/// Whether the result of a key is that of a read.
+template <class T>
+inline constexpr bool is_read = false;
+template <class T>
+inline constexpr bool is_read<std::optional<T>> = true;
 
 [[noreturn]] inline void raise(const error &error)
 {
@@ -131,6 +155,60 @@ private:
     }
 
     std::variant<T, distkv::error> either_;
+};
+
+/// The result of a multi-key call, which has one more for each key. The call can succeed although all of those fail.
+template <class T>
+class [[nodiscard]] result<std::vector<result<T>>> {
+    using each = std::vector<result<T>>;
+
+public:
+    result(each value) : either_(std::in_place_index<0>, std::move(value)) {}
+    result(distkv::error error) : either_(std::in_place_index<1>, std::move(error)) {}
+
+    /// Whether there are results for the keys. To know whether those have succeeded, use `all().ok()`.
+    bool ok() const noexcept { return either_.index() == 0; }
+
+    /// The error of the call as a whole; errc::ok if there are results for the keys.
+    distkv::error error() const { return ok() ? distkv::error() : *std::get_if<1>(&either_); }
+
+    /// The results of the keys. Throws only if the call failed as a whole, so to discard them, use `all().value()`.
+    [[nodiscard]] each &value() & { return checked(), *std::get_if<0>(&either_); }
+    [[nodiscard]] const each &value() const & { return checked(), *std::get_if<0>(&either_); }
+    [[nodiscard]] each value() && { return checked(), std::move(*std::get_if<0>(&either_)); }
+
+    /// The values of all keys, or the first error, as distkv_answers_check gives it.
+    result<std::vector<T>> all() const
+    {
+        if (!ok()) {
+            return error();
+        }
+        std::vector<T> values;
+        std::optional<distkv::error> failure;
+        bool applied = false;
+        for (const result<T> &one : value()) {
+            applied = applied || one.ok() || one.error().maybe_applied();
+            if (one.ok()) {
+                values.push_back(one.value());
+            } else if (!failure) {
+                failure = one.error();
+            }
+        }
+        if (!failure) {
+            return values;
+        }
+        return applied && !detail::is_read<T> ? failure->partly_applied() : *failure;
+    }
+
+private:
+    void checked() const
+    {
+        if (!ok()) {
+            detail::raise(*std::get_if<1>(&either_));
+        }
+    }
+
+    std::variant<each, distkv::error> either_;
 };
 
 /// The result of a call that returns no value.

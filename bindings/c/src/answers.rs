@@ -2,8 +2,9 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_int;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvcore::api::{Changed, Entry, Error, Kind, Pair, Result};
+use kvcore::api::{Changed, Entry, Error, Kind, Misuse, Pair, Result};
 
 use crate::bytes::distkv_slice;
 use crate::error::distkv_error;
@@ -12,7 +13,12 @@ use crate::{guard, handles};
 /// The results of a multi-key call: one per key, change or scanned pair, in order and indexed from 0. Owned by
 /// the caller, who frees it with distkv_answers_free; it depends on no other handle. May be read from any
 /// thread.
-pub struct distkv_answers(Vec<Result<Answer>>);
+pub struct distkv_answers {
+    results: Vec<Result<Answer>>,
+    writes: bool,
+    /// Whether the caller has been given one of the failures.
+    reported: AtomicBool,
+}
 
 /// The result for one key.
 pub(crate) enum Answer {
@@ -23,14 +29,43 @@ pub(crate) enum Answer {
 
 impl distkv_answers {
     pub(crate) fn new<T>(results: Vec<Result<T>>, answer: impl Fn(T) -> Answer) -> distkv_answers {
-        distkv_answers(results.into_iter().map(|result| result.map(&answer)).collect())
+        let results = results.into_iter().map(|result| result.map(&answer)).collect();
+        distkv_answers { results, writes: false, reported: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn of_writes(results: Vec<Result<Changed>>) -> distkv_answers {
+        distkv_answers { writes: true, ..distkv_answers::new(results, Answer::Changed) }
+    }
+
+    fn report(&self, error: &Error) -> Error {
+        self.reported.store(true, Ordering::Relaxed);
+        error.duplicate()
+    }
+
+    fn check(&self) -> Result<()> {
+        let mut results = self.results.iter().enumerate();
+        let Some((index, Err(error))) = results.find(|(_, it)| it.is_err()) else { return Ok(()) };
+        let error = self.report(error).with("index", index);
+        let applied = |result: &Result<Answer>| match result {
+            Ok(_) => true,
+            Err(error) => error.kind().maybe_applied(),
+        };
+        Err(if self.writes && self.results.iter().any(applied) {
+            error.partly_applied()
+        } else {
+            error
+        })
+    }
+
+    fn has_ignored_failure(&self) -> bool {
+        !self.reported.load(Ordering::Relaxed) && self.results.iter().any(Result::is_err)
     }
 }
 
 /// Returns the number of results. 0 if `answers` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_len(answers: *const distkv_answers) -> usize {
-    handles::read(answers, 0, |answers| answers.0.len())
+    handles::read(answers, 0, |answers| answers.results.len())
 }
 
 /// Returns the error of one result, as the single-key call would report it. Each call allocates a new error;
@@ -46,17 +81,27 @@ pub extern "C" fn distkv_answers_error(
     index: usize,
 ) -> *mut distkv_error {
     guard::call(|| {
-        handles::with_ref(answers, "answers", |answers| match answers.0.get(index) {
+        handles::with_ref(answers, "answers", |answers| match answers.results.get(index) {
             Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => Err(error.duplicate()),
+            Some(Err(error)) => Err(answers.report(error)),
             None => Err(Error::new(
                 Kind::InvalidArgument,
                 "there is no such answer: index out of range",
             )
             .with("index", index)
-            .with("answers", answers.0.len())),
+            .with("answers", answers.results.len())),
         })
     })
+}
+
+/// Fails unless every key was read or changed. A multi-key call returns NULL even if it has failed for all keys, so
+/// call this or distkv_answers_error afterwards. Since API version 14.
+///
+/// @return NULL, or a new error for the first failed result. If other writes may have been applied, it says so, and a
+/// retryable one becomes DISTKV_TIMEOUT. DISTKV_INVALID_ARGUMENT if `answers` is NULL. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_answers_check(answers: *const distkv_answers) -> *mut distkv_error {
+    guard::call(|| handles::with_ref(answers, "answers", distkv_answers::check))
 }
 
 /// Returns the key of a scan result; empty for other results. Borrowed; do not free it. Valid until
@@ -127,10 +172,14 @@ pub extern "C" fn distkv_answers_consistency(
 }
 
 /// Frees the results and invalidates the slices borrowed from them. NULL does nothing. No other thread may be
-/// using them.
+/// using them. The first time that a process frees results with a failure that it has not asked for, it gets a warning.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_free(answers: *mut distkv_answers) {
-    handles::free(answers, drop);
+    handles::free(answers, |answers| {
+        if answers.has_ignored_failure() {
+            Misuse::IgnoredFailure.warn();
+        }
+    });
 }
 
 fn read<T: Copy>(
@@ -139,7 +188,7 @@ fn read<T: Copy>(
     default: T,
     read: impl FnOnce(&Answer) -> T,
 ) -> T {
-    handles::read(answers, default, |answers| match answers.0.get(index) {
+    handles::read(answers, default, |answers| match answers.results.get(index) {
         Some(Ok(answer)) => read(answer),
         Some(Err(_)) | None => default,
     })
@@ -154,7 +203,7 @@ mod tests {
     use super::*;
     use crate::bytes;
     use crate::call_options::DISTKV_CONSISTENCY_STALE;
-    use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_STORAGE_FULL};
+    use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_STORAGE_FULL, DISTKV_TIMEOUT};
     use crate::outcome::code;
 
     /// Returns found, value, revision, existed and consistency.
@@ -207,6 +256,23 @@ mod tests {
             assert_eq!(code(distkv_answers_error(answers, 5)), DISTKV_STORAGE_FULL);
         }
         distkv_answers_free(answers);
+    }
+
+    #[test]
+    fn the_check_does_not_deny_the_writes_that_were_applied() {
+        let check = |answers: distkv_answers| {
+            let ignored = answers.has_ignored_failure();
+            let checked = code(distkv_answers_check(&raw const answers));
+            assert_eq!((ignored, answers.has_ignored_failure()), (checked != DISTKV_OK, false));
+            checked
+        };
+        let (put, full) =
+            (Changed::Put { revision: 1 }, || Error::new(Kind::StorageFull, "on purpose"));
+        assert_eq!(check(distkv_answers::of_writes(vec![Ok(put)])), DISTKV_OK);
+        assert_eq!(check(distkv_answers::of_writes(vec![Err(full())])), DISTKV_STORAGE_FULL);
+        assert_eq!(check(distkv_answers::of_writes(vec![Err(full()), Ok(put)])), DISTKV_TIMEOUT);
+        let read = distkv_answers::new(vec![Ok(None), Err(full())], Answer::Read);
+        assert_eq!(check(read), DISTKV_STORAGE_FULL);
     }
 
     #[test]

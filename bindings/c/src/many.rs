@@ -134,7 +134,8 @@ fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
 /// @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
 /// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
-///                revision of its value, distkv_answers_error its error. Free it with distkv_answers_free.
+///                revision of its value, distkv_answers_error its error. distkv_answers_check fails if any
+///                has one. Free it with distkv_answers_free.
 /// @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put_many(
@@ -146,7 +147,9 @@ pub extern "C" fn distkv_client_put_many(
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
     guard::output(answers, "answers", &|| {
-        Ok(changed(guard::wait(|| put_many(client, keys, values, count, options))?))
+        Ok(distkv_answers::of_writes(guard::wait(|| {
+            put_many(client, keys, values, count, options)
+        })?))
     })
 }
 
@@ -164,7 +167,7 @@ pub extern "C" fn distkv_client_put_many_async(
 ) -> *mut distkv_future {
     distkv_future::begin(
         || put_many(client, keys, values, count, options),
-        |results| Ok(changed(results)),
+        |results| Ok(distkv_answers::of_writes(results)),
     )
 }
 
@@ -253,7 +256,7 @@ pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
 /// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
 ///                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
-///                any error. Free it with distkv_answers_free.
+///                any error. distkv_answers_check fails if any has one. Free it with distkv_answers_free.
 /// @return NULL, or, with nothing changed, DISTKV_INVALID_ARGUMENT (such as if_revision among the options),
 /// DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_UNAVAILABLE;
 /// or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED, DISTKV_INTERNAL.
@@ -266,7 +269,7 @@ pub extern "C" fn distkv_client_batch(
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
     guard::output(answers, "answers", &|| {
-        Ok(changed(guard::wait(|| send(client, batch, options))?))
+        Ok(distkv_answers::of_writes(guard::wait(|| send(client, batch, options))?))
     })
 }
 
@@ -279,7 +282,10 @@ pub extern "C" fn distkv_client_batch_async(
     batch: *const distkv_batch,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| send(client, batch, options), |results| Ok(changed(results)))
+    distkv_future::begin(
+        || send(client, batch, options),
+        |results| Ok(distkv_answers::of_writes(results)),
+    )
 }
 
 fn send(
@@ -307,10 +313,6 @@ fn apply(
 ) -> Result<Op<Vec<Result<Changed>>>> {
     let call = distkv_options::for_unfenced_write(options)?;
     Ok(client.batch_with(changes, expiry, distkv_options::is_by_partition(options), call))
-}
-
-fn changed(results: Vec<Result<Changed>>) -> distkv_answers {
-    distkv_answers::new(results, Answer::Changed)
 }
 
 #[cfg(test)]

@@ -114,6 +114,7 @@ static void nulls_among_many(distkv_client *client)
     NULL_NAMED("batch", distkv_batch_delete(NULL, key));
     NULL_NAMED("key", distkv_batch_delete(batch, half[1]));
     NULL_NAMED("answers", distkv_answers_error(NULL, 0));
+    NULL_NAMED("answers", distkv_answers_check(NULL));
     CHECK(distkv_answers_len(NULL) == 0 && !distkv_answers_found(NULL, 0));
     CHECK(distkv_answers_value(NULL, 0).len == 0 && distkv_answers_revision(NULL, 0) == 0);
     CHECK(!distkv_answers_existed(NULL, 0) && distkv_answers_consistency(NULL, 0) == -1);

@@ -39,6 +39,8 @@ pub enum Misuse {
     DeletedJob,
     /// A consumer waits for a job while an earlier one of its jobs stays claimed.
     UnfinishedJob,
+    /// The results of a multi-key call were freed with a failure that was never read.
+    IgnoredFailure,
 }
 
 impl Misuse {
@@ -85,6 +87,9 @@ impl Misuse {
             }
             Misuse::UnfinishedJob => {
                 "a consumer waits in claim while a job that it claimed earlier is neither acknowledged nor retried, so no other consumer gets that job; unless another thread is working on it, end each job on every path, or use the queue's worker"
+            }
+            Misuse::IgnoredFailure => {
+                "a multi-key call has failed for some keys, and its answers were freed without a look at those errors; call distkv_answers_check"
             }
             Misuse::DeletedLock => {
                 "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"

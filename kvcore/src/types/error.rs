@@ -214,6 +214,20 @@ impl Error {
         self
     }
 
+    /// For bindings: turns the error of one key into that of a multi-key write whose other keys may have been applied. It must
+    /// not invite a retry on the grounds that nothing was.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn partly_applied(self) -> Error {
+        let message =
+            "a write failed, and others may have been applied; the result of each key tells which";
+        match self.kind() {
+            kind if kind.maybe_applied() => self,
+            kind if kind.retryable() => Error::new(Kind::Timeout, message).because(self),
+            kind => Error::new(kind, message).because(self),
+        }
+    }
+
     /// Like [`with`](Error::with), but drops any earlier value of `name` from the message.
     #[must_use]
     pub(crate) fn with_replaced(mut self, name: &str, value: impl fmt::Display) -> Error {

@@ -25,7 +25,7 @@ void split(const distkv::client &client)
     for (int i = 0; i < 20; i++) {
         pairs["key/" + std::to_string(i)] = std::to_string(i);
     }
-    client.put_many(pairs, timeout).value();
+    client.put_many(pairs, timeout).all().value();
 
     client.split(0, timeout).value();
     const auto deadline = std::chrono::steady_clock::now() + 2 * timeout;

@@ -74,7 +74,7 @@ static void an_exception_after_inconsistent_reads_is_retried(const distkv::clien
     const auto read_both = [&](distkv::transaction &tx) {
         const int first = balance(tx.get_async("x").get().value());
         if (first == 0) {
-            client.put_many({{"x", "1"}, {"y", "1"}}, timeout).value();
+            client.put_many({{"x", "1"}, {"y", "1"}}, timeout).all().value();
         }
         if (balance(tx.get_many_async({"y"}).get().value().at(0)) != first) {
             throw std::logic_error("x and y differ");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, CallOptions, Changed, Check, Error, Expiry, Fence, Kind, LeaseId, Result, Revision,
+    Bytes, CallOptions, Changed, Check, Error, Expiry, Fence, LeaseId, Result, Revision,
     ScanOptions, TtlOptions,
 };
 
@@ -97,14 +97,7 @@ fn all_read<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
 fn all_written<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
     let applied = |it: &Result<T>| it.as_ref().err().is_none_or(|it| it.kind().maybe_applied());
     let partly = results.iter().flatten().any(applied);
-    all_read(results).map_err(|error| match error.kind() {
-        kind if !partly || kind.maybe_applied() => error,
-        kind => {
-            let kind = if kind.retryable() { Kind::Timeout } else { kind };
-            let message = "a write failed, and others may have been applied; `per_key` tells which";
-            Error::new(kind, message).because(error)
-        }
-    })
+    all_read(results).map_err(|error| if partly { error.partly_applied() } else { error })
 }
 
 future! {
@@ -269,7 +262,7 @@ fn flatten<T, E: From<Error>>(result: Result<Result<T, E>>) -> Result<T, E> {
 impl<T, E> Transact<'_, T, E> {
     options! { self.0.options;
         /// Limits all attempts together; 5 s by default. It does not interrupt the closure, but later reads and the commit fail
-        /// with [`Kind::Unavailable`], or after a conflict with [`Kind::Conflict`].
+        /// with [`Unavailable`](crate::Kind::Unavailable), or after a conflict with [`Conflict`](crate::Kind::Conflict).
         timeout(timeout: Duration) => timeout = Some(timeout);
     }
 }
@@ -308,6 +301,7 @@ impl TxScan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Kind;
 
     #[test]
     fn a_partly_applied_batch_is_not_reported_as_unapplied() {
