@@ -36,3 +36,18 @@ db.close()
 def test_a_program_can_wait_for_a_signal_that_it_blocks_after_the_open(tmp_path, settings):
     command = [sys.executable, "-c", PROGRAM, tmp_path, f"distkv.open(sys.argv[1], {settings})"]
     subprocess.run(command, check=True, timeout=60)
+
+
+def test_a_greenlet_that_first_runs_after_a_fork_blocks_nothing():
+    program = """
+from gevent import monkey; monkey.patch_all()
+import os, signal, sys, gevent
+from distkv import _threads
+
+greenlet = gevent.spawn(_threads.without_signals(lambda: None))
+if not (child := os.fork()):
+    greenlet.get()
+    os._exit(len(signal.pthread_sigmask(signal.SIG_BLOCK, [])))
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
