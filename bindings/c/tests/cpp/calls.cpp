@@ -179,7 +179,7 @@ static void scans(const distkv::client &client)
     for (int i = 0; i < 3000; i++) {
         batch.put("page/" + std::to_string(10000 + i), "").value();
     }
-    client.batch(batch, patience).all().value();
+    client.batch(batch, 60s).all().value();
     options = {};
     options.prefix = "page/";
     options.keys_only = true;
