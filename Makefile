@@ -27,6 +27,7 @@ RELEASE := $(ENV) [ ! -e $(PGO_PROFILE) ] || export RUSTFLAGS="$${RUSTFLAGS:-} -
 sources = $(shell find $(1) -type f -not -name '*_test.rs' -not -path '*/tests/*' \
 	-not -path '*/.*' -not -path '*/__pycache__/*' -not -name '*.so' 2>/dev/null)
 CORE := Cargo.toml Cargo.lock $(wildcard $(PGO_PROFILE)) $(call sources,kvcore proto)
+ALLOCATOR := .cargo/config.toml $(call sources,bindings/allocator)
 PROGRAM := $(CORE) $(call sources,examples/standalone)
 
 # $(call cached,NAME,OUTPUTS): runs the target compile-NAME, unless the user's cache has its outputs for these prerequisites.
@@ -62,7 +63,7 @@ compile-program:
 	$(RELEASE) cargo build --release --locked -p distkv-standalone
 	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY)
 
-$(LIBRARY) &: $(CORE) scripts/prelink.sh $(call sources,bindings/c) | setup
+$(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c) | setup
 	$(call cached,library,$(LIBRARY))
 	@ln -sfn $(SHARED) dist/lib/$(SONAME)
 	@ln -sfn $(SONAME) dist/lib/libdistkv.so
@@ -100,7 +101,7 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	@touch $@
 
-dist/python/.built: $(PROGRAM) $(call sources,python) .venv/.build-tools | setup
+dist/python/.built: $(PROGRAM) $(ALLOCATOR) $(call sources,python) .venv/.build-tools | setup
 	@rm -rf dist/python
 	$(call cached,wheel,dist/python)
 	@touch $@
@@ -115,7 +116,7 @@ compile-wheel:
 
 # The native library for Kotlin and Swift. uniffi generates their sources from its symbols, so it is stripped afterwards.
 UNIFFI := dist/uniffi/lib/libdistkv_uniffi.so
-$(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs scripts/prelink.sh $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
+$(UNIFFI): $(CORE) $(ALLOCATOR) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs scripts/prelink.sh $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
 	$(call cached,uniffi,dist/uniffi)
 
 compile-uniffi:

@@ -10,10 +10,11 @@ export ROCKSDB_LIB_DIR=unused
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
 
-# The only C code is ring's, which needs each platform's SDK. An override for its `links` name skips its build script.
+# The C code of ring and jemalloc needs each platform's SDK. An override for a `links` name skips the build script.
 links=$(cargo metadata --locked --format-version 1 | grep -oP '"links":"\Kring_core_[0-9_]+')
 for target in "${targets[@]}"; do
     cargo check --locked --target "$target" --config "target.$target.$links.rustc-link-lib=[]" \
+        --config "target.$target.jemalloc.rustc-link-lib=[]" \
         -p distkv-uniffi -p distkv-c --no-default-features --features client-only
     echo "ok      $target"
 done

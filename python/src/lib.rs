@@ -26,6 +26,7 @@ mod data;
 mod program;
 mod runtime;
 
+use distkv_allocator as _;
 use kvcore::api::{self, Bytes, CallOptions, SettingScope};
 use pyo3::prelude::*;
 

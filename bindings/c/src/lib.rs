@@ -18,6 +18,8 @@
 //! the header and holds what cannot be generated from Rust.
 #![allow(non_camel_case_types, reason = "exported types use their C names")]
 
+use distkv_allocator as _;
+
 mod guard;
 mod handles;
 #[cfg(test)]

@@ -11,6 +11,8 @@
 //! - Typed durations are in milliseconds.
 //! - Nothing is named `close` or `message`, which would clash with Kotlin's own members.
 
+use distkv_allocator as _;
+
 mod access;
 mod backup;
 mod call;

@@ -4,6 +4,7 @@ use crate::source::File;
 
 /// The only files that may contain unsafe code, to keep it easy to audit.
 const UNSAFE: &[&str] = &[
+    "bindings/allocator/src/lib.rs",
     "bindings/c/src/process.rs",
     "bindings/c/src/handles.rs",
     "bindings/c/src/bytes.rs",
