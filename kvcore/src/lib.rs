@@ -20,6 +20,7 @@ pub mod raft;
 mod renamed;
 #[doc(hidden)]
 pub mod rpc;
+mod tasks;
 #[doc(hidden)]
 pub mod types;
 #[doc(hidden)]

@@ -4,6 +4,7 @@
 //! with network settings are the *service*. One without, such as a CLI command, hosts only while the service is absent.
 //! The last process of the service to close drains an ephemeral node, and starts it for that if necessary.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
@@ -22,6 +23,7 @@ use crate::node::{
     HostOutcome, SharedFile, SharedHost, SharedUsers, Waiting, with_recorded_settings,
 };
 use crate::types::config::NodeOptions;
+use crate::types::os::no_thread;
 use crate::types::os::{block_signals, warn_of_data_at_risk};
 use crate::types::{Error, Kind, Result};
 
@@ -88,7 +90,7 @@ pub(super) fn start_participant(
         drop(registration);
     };
     let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
-    let thread = thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
+    let thread = thread.map_err(no_thread)?;
     Ok((Participant { stop, thread, node, drainer: handle }, hosts, reason))
 }
 
@@ -113,7 +115,10 @@ impl Standby {
         let mut failures = 0;
         loop {
             let (began, mut pause) = (Instant::now(), POLL);
-            match self.try_host() {
+            let hosted = catch_unwind(AssertUnwindSafe(|| self.try_host()));
+            match hosted
+                .unwrap_or_else(|_| Err(Error::internal("the shared store's thread panicked")))
+            {
                 // Without a host, another participant is trying in turn. If that reset the count, none might ever report.
                 Ok(()) if self.publish.borrow().is_none() => {}
                 Ok(()) => failures = 0,

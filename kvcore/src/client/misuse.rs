@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::tasks::spawn_blocking;
 use crate::types::expiry::Fence;
 use crate::types::queue::JobId;
 
@@ -123,7 +124,7 @@ impl Misuse {
 
 /// Writes a warning on a thread that may block, and waits for that for a limited time.
 pub(super) async fn off_runtime(warn: impl FnOnce() + Send + 'static) {
-    drop(tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(warn)).await);
+    drop(tokio::time::timeout(TIMEOUT, spawn_blocking(warn)).await);
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +26,7 @@ use super::read_cache::ReadCache;
 use super::{
     Batch, Engine, Family, FamilyRange, Ranges, Run, RunWriter, Runs, View, retry_while_overloaded,
 };
+use crate::types::os::no_thread;
 use crate::types::{Error, Kind, Result};
 
 /// Writes are rejected when this many full tables are pending.
@@ -50,6 +52,8 @@ struct Shared<E> {
     /// Serializes flushes.
     flush_lock: Mutex<()>,
     stop: AtomicBool,
+    /// Whether the flush thread has panicked since the last reset.
+    panicked: AtomicBool,
 }
 
 #[derive(Default)]
@@ -113,13 +117,12 @@ impl<E: Engine> BufferedEngine<E> {
             tables: RwLock::default(),
             flush_lock: Mutex::default(),
             stop: AtomicBool::new(false),
+            panicked: AtomicBool::new(false),
         });
         let thread = {
             let shared = Arc::clone(&shared);
             let thread = thread::Builder::new().name("distkv-state".into());
-            thread.spawn(move || shared.run()).map_err(|error| {
-                Error::internal("cannot start the write buffer flush thread").because(error)
-            })?
+            thread.spawn(move || shared.run()).map_err(no_thread)?
         };
         Ok(BufferedEngine { shared, thread: Some(thread) })
     }
@@ -165,11 +168,13 @@ impl<E: Engine> Shared<E> {
         while !self.stop.load(Ordering::Acquire) {
             let flushed = {
                 let _guard = self.flush_lock.lock();
-                self.flush_full_tables(Duration::ZERO)
+                let flush = || self.flush_full_tables(Duration::ZERO);
+                let failed = |_: &_| self.panicked.store(true, Ordering::Release);
+                catch_unwind(AssertUnwindSafe(flush)).inspect_err(failed)
             };
             match flushed {
-                Ok(()) => thread::park(),
-                Err(_) => thread::park_timeout(RETRY_DELAY),
+                Ok(Ok(())) | Err(_) => thread::park(),
+                Ok(Err(_)) => thread::park_timeout(RETRY_DELAY),
             }
         }
     }
@@ -207,6 +212,7 @@ impl<E: Engine> Shared<E> {
     /// Resets the underlying engine and discards the buffered writes.
     fn reset(&self, reset: impl FnOnce(&E) -> Result<()>) -> Result<()> {
         let _guard = self.flush_lock.lock();
+        self.panicked.store(false, Ordering::Release);
         self.bypass_buffer(reset)?;
         let mut tables = self.tables.write();
         (tables.newest, tables.full, tables.write_error) = Default::default();
@@ -277,7 +283,9 @@ impl<E: Engine> Engine for BufferedEngine<E> {
     }
 
     fn failure(&self) -> Option<Error> {
-        self.shared.engine.failure()
+        let panicked = self.shared.panicked.load(Ordering::Acquire);
+        let panic = || panicked.then(|| Error::internal("the write buffer flush thread panicked"));
+        self.shared.engine.failure().or_else(panic)
     }
 
     /// Checks that the underlying engine's directory was not removed, moved or replaced.

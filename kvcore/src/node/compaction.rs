@@ -55,6 +55,10 @@ impl Compaction {
 /// Runs until it is dropped.
 pub(super) async fn run(compaction: &Compaction, storage: &Arc<Storage>) {
     let alive = Arc::new(());
+    // After a panic, it starts over.
+    if compaction.status.lock().running {
+        compaction.requested.notify_one();
+    }
     loop {
         compaction.requested.notified().await;
         let result = compact(storage, Arc::downgrade(&alive)).await;

@@ -21,6 +21,7 @@ use crate::raft::blocking_in_place;
 use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
 use crate::rpc::message::{CpuLoad, SplitProgress};
+use crate::tasks::spawn_blocking;
 use crate::types::config::NodeConfig;
 use crate::types::{Environment, Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result};
 use crate::wal::Tag;
@@ -220,6 +221,10 @@ impl Host {
             if wanted == Some(running.id()) && healthy {
                 return Ok(());
             }
+            if group.has_panicked() {
+                tracing::error!(%partition, "a task of the replica panicked; restarting the replica");
+                self.pool.restarts().record("replica");
+            }
             self.replicas.write().remove(&partition);
             self.stop_replicas([running.clone()]).await;
             if wanted != Some(running.id()) {
@@ -351,7 +356,7 @@ impl Host {
             return Ok(());
         }
         let engine = self.storage.engine();
-        let flushed = tokio::task::spawn_blocking(move || engine.flush());
+        let flushed = spawn_blocking(move || engine.flush());
         flushed
             .await
             .map_err(|error| Error::internal("a flush was interrupted").because(error))??;
@@ -379,7 +384,7 @@ impl Host {
         // Flush the deletions and the metadata before deleting the logs, as in `delete_logs`.
         let (engine, storage, tags) =
             (self.storage.engine(), self.storage.clone(), removed.clone());
-        let erased = tokio::task::spawn_blocking(move || {
+        let erased = spawn_blocking(move || {
             let view = engine.view()?;
             for group in locks.keys() {
                 // A later split may have built a child here since the metadata was read.

@@ -105,6 +105,11 @@ impl Outbox {
         self.sending.lock().remove(&to);
     }
 
+    /// Forgets the batches in flight, whose sender has panicked. The sweep finds their transactions.
+    pub(super) fn reset(&self) {
+        self.sending.lock().clear();
+    }
+
     /// Waits briefly until no step is due or in flight, so that a node that stops leaves no locks to the sweep.
     pub(super) async fn drain(&self) {
         let idle = || {

@@ -118,6 +118,7 @@ impl LocalReads {
 
 impl Holder {
     async fn renew(self: Arc<Self>) {
+        let _panic = self.group.panic_guard();
         let mut last_read = Instant::now();
         while last_read.elapsed() < IDLE && !self.group.leads() {
             let requested_at = Instant::now();

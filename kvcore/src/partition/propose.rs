@@ -192,6 +192,7 @@ async fn run(
     mut waiting: mpsc::Receiver<Slot>,
     mut pauses: mpsc::Receiver<Pause>,
 ) {
+    let _panic = group.panic_guard();
     let (mut in_flight, mut stalled) = (FuturesUnordered::new(), FuturesUnordered::new());
     let (mut window, pacer) = (1, Pacer::default());
     loop {

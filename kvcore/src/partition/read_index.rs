@@ -71,6 +71,7 @@ impl Barrier {
 
     /// Runs ReadIndex rounds until no read is waiting.
     async fn run_rounds(self) {
+        let _panic = self.group.panic_guard();
         loop {
             let mut waiting = {
                 let mut state = self.state.lock();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::rpc::waits::Wait;
+use crate::tasks::spawn_blocking;
 use crate::types::{Error, Result};
 
 /// Threads for long reads, which are mostly bound by the CPU.
@@ -91,7 +92,7 @@ impl Readers {
         if idle {
             let readers = self.clone();
             // The worker exits when the queue is empty.
-            drop(tokio::task::spawn_blocking(move || readers.work()));
+            drop(spawn_blocking(move || readers.work()));
         }
         let _waiting = Wait::Disk.begin();
         receiver.await.unwrap_or_else(|_| Err(Error::internal("a read was interrupted")))

@@ -2,13 +2,14 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use crate::tasks::spawn_blocking;
 use crate::types::{Error, Result};
 
 /// Runs `work` on the blocking thread pool.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
+    spawn_blocking(work).await.unwrap_or_else(|error| {
         Err(Error::internal("a file I/O task panicked or was cancelled").because(error))
     })
 }

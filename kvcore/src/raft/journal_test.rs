@@ -49,6 +49,7 @@ impl Apply for Journal {
     }
 
     fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
+        assert_ne!(payload, "panic");
         let key = keys::data(self.group, &self.length.to_be_bytes());
         batch.put(Family::Data, key, payload.clone());
         self.length += 1;

@@ -54,8 +54,8 @@ pub trait Monitored: Send + Sync + 'static {
 }
 
 /// Serves until it is dropped.
-pub(super) async fn serve(listener: TcpListener, node: Arc<dyn Monitored>) {
-    let _registration = NotInherited::new(&listener);
+pub(super) async fn serve(listener: &TcpListener, node: Arc<dyn Monitored>) {
+    let _registration = NotInherited::new(listener);
     let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
     loop {
         let Ok((tcp, _)) = listener.accept().await else {

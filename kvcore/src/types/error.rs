@@ -321,6 +321,13 @@ impl Error {
         &self.0.message
     }
 
+    /// Whether the process or the system had no free file descriptor. RocksDB reports that only as text.
+    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+        let text = self.to_string();
+        // The second is musl's.
+        text.contains("Too many open files") || text.contains("No file descriptors available")
+    }
+
     /// Whether the error is a failed disk read.
     pub fn is_unreadable(&self) -> bool {
         self.0.unreadable

@@ -18,6 +18,7 @@
 //! When there is no disk space for another segment, the thread retries every 250 ms, even while
 //! waiting for something else, and continues to free segments.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -138,8 +139,14 @@ impl Maintenance {
         Maintenance { shared, next_spare, requested: Instant::now(), warned: false }
     }
 
-    /// Runs until stopped.
+    /// Runs until stopped. A panic fails the log, because the writer may be waiting for a segment.
     pub fn run(mut self) {
+        if catch_unwind(AssertUnwindSafe(|| self.work())).is_err() {
+            self.shared.fail(&Error::internal("the maintenance of the log panicked"), Vec::new());
+        }
+    }
+
+    fn work(&mut self) {
         loop {
             let full = self.shared.space.is_full();
             let requested = self.shared.maintenance.wait(full.then_some(RETRY));

@@ -72,6 +72,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::types::os::no_thread;
 use crate::types::{Error, Kind, Result};
 
 use batch::{ALIGNMENT, Op};
@@ -466,10 +467,7 @@ pub fn is_established(dir: &Path) -> Result<bool> {
 }
 
 fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
-    thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(run)
-        .map_err(|error| Error::internal("a thread of the log could not be started").because(error))
+    thread::Builder::new().name(name.to_owned()).spawn(run).map_err(no_thread)
 }
 
 #[cfg(test)]

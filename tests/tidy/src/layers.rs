@@ -11,7 +11,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         None,
         &[
             "types",
-            "placement engine wal backup",
+            "placement engine wal backup tasks",
             "rpc",
             "raft client",
             "partition metadata",

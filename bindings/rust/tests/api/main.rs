@@ -3,6 +3,7 @@
 
 mod cancellation;
 mod lifecycle;
+mod logs;
 mod worker;
 mod writes;
 

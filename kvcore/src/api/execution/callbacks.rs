@@ -5,6 +5,7 @@
 //! Every callback runs: if the runtime shuts down and drops the drain task, the dropping thread drains the
 //! queue.
 
+use crate::tasks::spawn_blocking;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -48,7 +49,7 @@ pub(in crate::api) fn run_on_callback_thread(callback: Callback) {
     drop(state);
     if !draining {
         let drain = DrainGuard(queue);
-        tokio::task::spawn_blocking(move || drop(drain));
+        drop(spawn_blocking(move || drop(drain)));
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use crate::types::os::block_signals;
+use crate::types::os::{block_signals, no_thread};
 use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
@@ -151,7 +151,7 @@ impl<T: Send + 'static> Op<T> {
         };
         match std::thread::Builder::new().name(name.into()).spawn(run) {
             Ok(_) => Op::new(shared, Work::Done),
-            Err(error) => Op::ready(Err(Error::internal("cannot start a thread").because(error))),
+            Err(error) => Op::ready(Err(no_thread(error))),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Starts and stops tokio runtimes. Each node owns one; thin clients share one that ends with the last client.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -8,13 +9,17 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, EnterGuard, Handle};
 
 use super::callbacks::CallbackQueue;
+use super::log_filter::hide_openraft;
 use crate::api::process::fork;
-use crate::types::os::block_signals;
+use crate::tasks::BlockingPool;
+use crate::types::os::{block_signals, check_threads};
 use crate::types::{Error, Kind, Result};
 
 /// How long shutdown waits for blocking tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Idle timeout of blocking threads. Tasks rotate among them, and a node spawns about twenty per second, so with a
+/// Blocking threads that never end. One may run a backup's writer or a callback, which can wait for the other.
+const RESERVED_THREADS: usize = 2;
+/// Idle timeout of the other blocking threads. Tasks rotate among them, and a node spawns about twenty per second, so with a
 /// longer timeout the pool would never shrink.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
 
@@ -28,29 +33,39 @@ pub(in crate::api) fn workers(limit: usize) -> usize {
 pub(in crate::api) struct Runtime {
     inner: Option<tokio::runtime::Runtime>,
     handle: Handle,
+    blocking: BlockingPool,
     generation: u64,
 }
 
 impl Runtime {
     pub(in crate::api) fn start(name: &'static str, threads: usize) -> Result<Arc<Runtime>> {
-        let callbacks = CallbackQueue::default();
-        let inner = Builder::new_multi_thread()
+        // tokio would panic.
+        check_threads(threads + RESERVED_THREADS)?;
+        let (callbacks, blocking) = (CallbackQueue::default(), BlockingPool::default());
+        let (mut builder, pool) = (Builder::new_multi_thread(), blocking.clone());
+        builder
             .worker_threads(threads)
             .thread_name(name)
             .thread_keep_alive(THREAD_KEEP_ALIVE)
             .on_thread_start(move || {
                 block_signals();
                 callbacks.set_current();
+                pool.set_current();
+                hide_openraft();
             })
-            .enable_all()
-            .build()
-            .map_err(|error| {
-                Error::new(Kind::Internal, "cannot start the runtime's threads")
-                    .with("threads", threads)
-                    .because(error)
-            })?;
-        let handle = inner.handle().clone();
-        Ok(Arc::new(Runtime { inner: Some(inner), handle, generation: fork::generation() }))
+            .enable_all();
+        let failed =
+            || Error::internal("cannot start the runtime's threads").with("threads", threads);
+        let start = || {
+            let inner = builder.build().map_err(|error| failed().because(error))?;
+            let handle = inner.handle().clone();
+            let runtime =
+                Runtime { inner: Some(inner), handle, blocking, generation: fork::generation() };
+            (0..RESERVED_THREADS).for_each(|_| runtime.blocking.reserve_thread(&runtime.handle));
+            Ok(Arc::new(runtime))
+        };
+        // The host may have taken the threads since the check.
+        catch_unwind(AssertUnwindSafe(start)).unwrap_or_else(|_| Err(failed()))
     }
 
     /// The reference-counted runtime that thin clients share. A permanent global would show up in leak reports and
@@ -86,6 +101,7 @@ impl Runtime {
         if let Some(mut runtime) = Arc::into_inner(self)
             && let Some(inner) = runtime.inner.take()
         {
+            runtime.blocking.close();
             inner.shutdown_timeout(timeout);
         }
     }
@@ -105,6 +121,7 @@ impl Drop for Runtime {
             std::mem::forget(runtime);
             return;
         }
+        self.blocking.close();
         // The last handle may be dropped by a task, on one of the runtime's own threads, which cannot
         // wait for itself.
         if Handle::try_current().is_ok() {

@@ -7,6 +7,7 @@ use futures::FutureExt;
 
 use super::claim_token::Claim;
 use crate::client::operations::Client;
+use crate::tasks::spawn_blocking;
 use crate::types::queue::queue_label;
 
 /// Further warnings are dropped while this many bytes wait for stderr.
@@ -39,7 +40,7 @@ impl Client {
             pending.as_mut().map(std::mem::take)
         };
         let write = |lines: String| drop(std::io::stderr().write_all(lines.as_bytes()));
-        let writing = tokio::task::spawn_blocking(move || std::iter::from_fn(take).for_each(write));
+        let writing = spawn_blocking(move || std::iter::from_fn(take).for_each(write));
         self.background.spawn_releasing(writing.map(drop).boxed());
     }
 }

@@ -19,6 +19,7 @@ use crate::backup::{
 };
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed, restore::Step};
+use crate::tasks::{Interrupted, spawn_blocking};
 use crate::types::{Error, Freshness, Kind, PartitionId, Result};
 
 /// The size of a request, unless one value is larger.
@@ -81,7 +82,7 @@ impl Client {
         // The threads stop when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(CONCURRENCY);
         let (sender, thread_options) = (chunks.clone(), options.clone());
-        let verifying = tokio::task::spawn_blocking(move || {
+        let verifying = spawn_blocking(move || {
             let verified = verify(&path, &sender, thread_options.progress.clone())?;
             Ok((verified.header.restored_access(&thread_options), verified))
         });
@@ -101,9 +102,8 @@ impl Client {
             // Once any partition is finished, all have their keys.
             if open == partitions {
                 self.step_all_partitions(partitions, id, Step::Begin(revision), timeout).await?;
-                let reading = tokio::task::spawn_blocking(move || {
-                    split(verified, partitions, &chunks, options.progress)
-                });
+                let reading =
+                    spawn_blocking(move || split(verified, partitions, &chunks, options.progress));
                 let mut sent = FuturesUnordered::new();
                 while let Some((partition, records)) = queue.recv().await {
                     sent.push(self.step(partition, id, Step::Records(records.into()), timeout));
@@ -176,9 +176,7 @@ impl Client {
     }
 }
 
-pub(super) fn joined<T>(
-    result: std::result::Result<Result<T>, tokio::task::JoinError>,
-) -> Result<T> {
+pub(super) fn joined<T>(result: std::result::Result<Result<T>, Interrupted>) -> Result<T> {
     result.map_err(|error| Error::internal("reading the backup was interrupted").because(error))?
 }
 

@@ -287,15 +287,25 @@ impl Router {
         if self.0.refreshing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let router = self.clone();
-        tokio::spawn(async move {
-            if let Err(error) = router.fetch_routes(REFRESH_TIMEOUT).await {
-                tracing::debug!(%error, "cannot refresh the routing table");
-            }
-            // Rate limit: callers that wait for a leaderless partition trigger refreshes constantly.
-            tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
-            router.0.refreshing.store(false, Ordering::Release);
-        });
+        tokio::spawn(self.0.pool.restarts().supervise("routes", self.clone(), |router| {
+            Box::pin(async {
+                if let Err(error) = router.fetch_routes(REFRESH_TIMEOUT).await {
+                    tracing::debug!(%error, "cannot refresh the routing table");
+                }
+                // Rate limit: callers that wait for a leaderless partition trigger refreshes constantly.
+                tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
+                router.0.refreshing.store(false, Ordering::Release);
+            })
+        }));
+    }
+
+    /// Starts the task that keeps the table current, until the pool is closed.
+    fn follow_members(&self) -> Result<()> {
+        let pool = &self.0.pool;
+        let state = (Arc::downgrade(&self.0), pool.linked());
+        pool.spawn(pool.restarts().supervise("members", state, |(router, linked)| {
+            Box::pin(follow_members(router.clone(), linked.clone()))
+        }))
     }
 
     /// Disconnects from a node that is not serving, so that a DNS name can lead to another address next time.

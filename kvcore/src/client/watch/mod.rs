@@ -18,6 +18,7 @@ mod poller;
 mod quota;
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,9 +121,10 @@ impl Client {
                 tokio::select! {
                     biased;
                     () = buffer.ended() => {}
-                    listed = client.initialize(&buffer, after) => match listed {
-                        Ok(()) => group.replan(),
-                        Err(error) => buffer.fail(error),
+                    listed = AssertUnwindSafe(client.initialize(&buffer, after)).catch_unwind() => match listed {
+                        Ok(Ok(())) => group.replan(),
+                        Ok(Err(error)) => buffer.fail(error),
+                        Err(_) => buffer.fail(Error::internal("the watch's listing panicked")),
                     },
                 }
             };

@@ -185,6 +185,8 @@ fn base_options() -> Options {
     options.set_max_manifest_file_size(16 * MIB);
     // The default is 4 MiB, more than all other files of a small store.
     options.set_manifest_preallocation_size(MIB / 16);
+    // RocksDB aborts the process if it cannot start a thread.
+    options.set_max_file_opening_threads(1);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options

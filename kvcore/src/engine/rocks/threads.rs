@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::Env;
 
-use crate::types::os::name_new_threads;
+use crate::types::os::{check_threads, name_new_threads};
 use crate::types::{Error, Kind, Result};
 
 /// How long a fork waits for idle threads to end.
@@ -64,6 +64,11 @@ impl InUse {
         let mut pools = pools();
         if pools.exiting {
             return Err(Error::new(Kind::Closed, "the process is exiting"));
+        }
+        // RocksDB aborts the process if it cannot start its pools, or the timer that its open databases share.
+        if pools.databases == 0 {
+            let started = pools.threads != Threads::NotStarted;
+            check_threads(if started { 1 } else { background_jobs as usize + 1 })?;
         }
         pools.databases += 1;
         if pools.threads == Threads::NotStarted {

@@ -171,6 +171,12 @@ pub(crate) async fn check(
                     ByteSize(*limit)
                 )
             }
+            Some(message::Pong { risks: Some(risks), .. }) if !risks.failing_tasks.is_empty() => {
+                &format!(
+                    "has tasks that keep panicking ({}); restart it, and report the errors in its log",
+                    risks.failing_tasks.join(", ")
+                )
+            }
             Some(_) => continue,
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));

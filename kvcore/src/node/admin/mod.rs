@@ -36,6 +36,7 @@ use crate::placement::{Replica, Step};
 use crate::raft::blocking;
 use crate::rpc::convert;
 use crate::rpc::message::{self, manage};
+use crate::tasks::spawn_blocking;
 use crate::types::config::{Rescale, Retune};
 use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
@@ -265,8 +266,7 @@ pub(super) async fn manage(
             let node = NodeId(leave.node);
             let (state, alive) = (cluster.state(), reachable_members(cluster, timeout).await);
             let voting = cluster.metadata.group().voters().voters;
-            let checked =
-                tokio::task::spawn_blocking(move || check_leave(&state, &voting, node, &alive));
+            let checked = spawn_blocking(move || check_leave(&state, &voting, node, &alive));
             checked.await.map_err(|error| {
                 Error::internal("the plan request was interrupted").because(error)
             })??;

@@ -37,6 +37,8 @@ pub(crate) fn local_risks(core: &Core) -> Risks {
         quota_refused: refused_at.is_some_and(|at| at.elapsed() < RECENT),
         revoked: tls.map_or(0, |tls| tls.revoked()),
         metadata_corrupt: core.disk.has_corrupt_metadata(),
+        restarted_tasks: core.cluster.pool.restarts().recent(),
+        failing_tasks: core.cluster.pool.restarts().failing(),
     }
 }
 
@@ -232,6 +234,12 @@ fn describe(risks: &Risks) -> Vec<String> {
     }
     if risks.metadata_corrupt {
         found.push("has corrupt metadata on disk, so it cannot start again; take a backup, then restart it with --rebuild (docs/recovery.md#corrupt-node)".into());
+    }
+    if !risks.restarted_tasks.is_empty() {
+        found.push(format!(
+            "has restarted tasks in the last ten minutes ({}); see the errors in its log",
+            risks.restarted_tasks.join(", ")
+        ));
     }
     found
 }

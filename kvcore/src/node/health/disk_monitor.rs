@@ -1,10 +1,14 @@
 //! Polls free disk space, and stops the node if its data directory was removed or replaced.
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::node::context::{Departed, Departure, Disk};
 use crate::node::host::Host;
 use crate::node::storage::space::SpaceMonitor;
+use crate::tasks::spawn_blocking;
 use crate::types::Error;
 
 /// The poll interval. Entries committed between two polls of a disk that has just filled up must fit in the
@@ -17,28 +21,29 @@ const SLOW_PERIOD: Duration = Duration::from_millis(200);
 const AMPLE_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Runs until it is dropped. Stops the node if its directory is no longer in place.
-pub(crate) async fn run(host: &Host, disk: &Disk, departed: &Departed, mut monitor: SpaceMonitor) {
+pub(crate) async fn run(
+    host: &Host,
+    disk: &Disk,
+    departed: &Departed,
+    monitor: &Arc<Mutex<SpaceMonitor>>,
+) {
     if disk.storage.directory().is_none() {
         return;
     }
     loop {
         let full = disk.storage.log_is_full();
-        let storage = disk.storage.clone();
-        let polled = tokio::task::spawn_blocking(move || {
+        let (storage, monitor) = (disk.storage.clone(), monitor.clone());
+        let polled = spawn_blocking(move || {
             storage.check_in_place()?;
+            let mut monitor = monitor.lock();
             monitor.fit(&storage);
             monitor.poll(full);
-            Ok::<_, Error>(monitor)
+            Ok::<_, Error>(())
         });
-        monitor = match polled.await {
-            Ok(Ok(monitor)) => monitor,
-            Ok(Err(lost)) => {
-                departed.send_replace(Some(Departure::Damaged(lost.to_string())));
-                return;
-            }
-            // The node is shutting down.
-            Err(_) => return,
-        };
+        if let Err(lost) = polled.await.unwrap_or_else(|interrupted| interrupted.resume()) {
+            departed.send_replace(Some(Departure::Damaged(lost.to_string())));
+            return;
+        }
         let ample = disk.space.free_bytes().is_some_and(|free_bytes| free_bytes > AMPLE_BYTES);
         let pause = if ample { host.pause(SLOW_PERIOD) } else { tokio::time::sleep(PERIOD) };
         pause.await;

@@ -15,6 +15,7 @@ use crate::node::storage::Storage;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, reply};
+use crate::tasks::spawn_blocking;
 use crate::types::{GroupId, NodeId, PartitionId, Result};
 
 /// How often replica sizes are measured.
@@ -132,7 +133,7 @@ pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
         let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
         let (measuring, storage) = (host.clone(), disk.storage.clone());
         let runtime = tokio::runtime::Handle::current();
-        let measured = tokio::task::spawn_blocking(move || {
+        let measured = spawn_blocking(move || {
             let load = meter.measure(&runtime, elapsed);
             *measuring.cpu.lock() = load;
             match measure(&measuring, &storage, elapsed) {
@@ -143,9 +144,7 @@ pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
             meter
         })
         .await;
-        // It fails only when the node stops.
-        let Ok(returned) = measured else { return };
-        meter = returned;
+        meter = measured.unwrap_or_else(|interrupted| interrupted.resume());
         let due = Instant::now() + PERIOD;
         loop {
             host.pause(POLL_INTERVAL).await;

@@ -13,6 +13,7 @@ use crate::node::storage::identity::Identity;
 use crate::node::storage::sharing::SharedFile;
 use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
+use crate::tasks::Restarts;
 use crate::types::config::{NodeOptions, listen_address};
 use crate::types::{Environment, Error, Result};
 
@@ -30,6 +31,7 @@ pub(super) async fn listen(
     config: &NodeOptions,
     identity: &Identity,
     env: &Environment,
+    restarts: &Restarts,
 ) -> Result<Listening> {
     let (listener, bound) = bind("listen", &config.listen).await?;
     let (http_listener, http) = match &config.http_listen {
@@ -66,12 +68,13 @@ pub(super) async fn listen(
         cluster: identity.membership.as_ref().map(|membership| membership.cluster),
         address: address.clone(),
     };
-    let pool = Pool::with_security(
+    let pool = Pool::with_restarts(
         rpc_identity,
         Some(handlers.clone()),
         &config.limits,
         env.clone(),
         security,
+        restarts.clone(),
     );
     pool.set_cluster_name(config.cluster_name.clone());
     pool.set_joins(!config.join.is_empty());

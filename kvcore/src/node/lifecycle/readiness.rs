@@ -96,7 +96,7 @@ impl Readiness {
     }
 
     /// Runs until it is dropped.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(&mut self) {
         while self.update().await.is_ok() {
             self.host.pause(PERIOD).await;
         }

@@ -1,7 +1,5 @@
 //! Stops serving when the node is removed from the cluster or its storage fails permanently.
 
-use std::sync::Arc;
-
 use crate::node::context::{ClusterView, Departed, Departure, Disk};
 use crate::node::service::dispatch::Handlers;
 use crate::types::Error;
@@ -9,7 +7,7 @@ use crate::types::Error;
 /// Waits for a departure, then stops serving. A removal is learned from the metadata or from a peer, because a node
 /// that was offline gets no further metadata. The [`reconciler`](crate::node::replicas::reconciler) stops the
 /// replicas, since it would otherwise restart them.
-pub(crate) async fn run(cluster: &ClusterView, departed: &Departed, handlers: Arc<Handlers>) {
+pub(crate) async fn run(cluster: &ClusterView, departed: &Departed, handlers: &Handlers) {
     let mut departures = departed.subscribe();
     let mut watch = cluster.metadata.watch();
     let departure = loop {

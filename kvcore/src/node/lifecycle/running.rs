@@ -17,6 +17,7 @@ use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::storage::directory::Directory;
 use crate::rpc::{Caller, Origin, Peer};
+use crate::tasks::spawn_blocking;
 use crate::types::{ClusterId, NodeId, Owner, Result};
 
 /// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
@@ -137,7 +138,7 @@ impl Node {
         let closed = close(storage.clone()).await;
         let released = release(storage).await;
         // Dropping it can block: a root process then walks the directory to restore the files' owner.
-        tokio::task::spawn_blocking(move || drop(directory)).await.unwrap_or(());
+        spawn_blocking(move || drop(directory)).await.unwrap_or(());
         closed.and(released)
     }
 }

@@ -35,6 +35,7 @@ use crate::node::storage::network::with_recorded_settings;
 use crate::node::storage::space;
 use crate::raft::blocking;
 use crate::rpc::Pool;
+use crate::tasks::Restarts;
 use crate::types::config::NodeOptions;
 use crate::types::{Environment, Error, GroupId, Kind, Result};
 use crate::wal::Tag;
@@ -69,7 +70,8 @@ impl Node {
     /// `Internal`. Nothing is left running then.
     pub async fn start(config: impl Into<NodeOptions>, env: Environment) -> Result<Node> {
         let mut slot = Slot::default();
-        Node::start_in(&mut slot, config.into(), env, &Arc::default()).await?;
+        Node::start_in(&mut slot, config.into(), env, &Arc::default(), &Restarts::default())
+            .await?;
         slot.node.ok_or_else(|| Error::internal("the started node is missing"))
     }
 
@@ -80,10 +82,11 @@ impl Node {
         config: NodeOptions,
         env: Environment,
         drain: &Arc<Drain>,
+        restarts: &Restarts,
     ) -> Result<()> {
         config.validate()?;
         let waiting = Waiting::new(DISK);
-        waiting.during(Node::start_or_rebuild(slot, config, env, drain, &waiting)).await
+        waiting.during(Node::start_or_rebuild(slot, config, env, drain, restarts, &waiting)).await
     }
 
     async fn start_or_rebuild(
@@ -91,6 +94,7 @@ impl Node {
         config: NodeOptions,
         env: Environment,
         drain: &Arc<Drain>,
+        restarts: &Restarts,
         waiting: &Waiting,
     ) -> Result<()> {
         let mut config = blocking(move || with_recorded_settings(config)).await?;
@@ -98,7 +102,8 @@ impl Node {
         let mut rebuilt = false;
         loop {
             let startup =
-                Startup::acquire(config.clone(), env.clone(), waiting.clone(), rebuilt).await?;
+                Startup::acquire(config.clone(), env.clone(), waiting.clone(), restarts, rebuilt)
+                    .await?;
             let (pool, handlers, directory) =
                 (startup.pool.clone(), startup.handlers.0.clone(), startup.directory.clone());
             let (member, mut start_over) = (startup.rebuild_parameters(), None);
@@ -142,6 +147,7 @@ impl Startup {
         mut config: NodeOptions,
         env: Environment,
         waiting: Waiting,
+        restarts: &Restarts,
         rebuilt: bool,
     ) -> Result<Startup> {
         // In-flight requests count against the memory limit.
@@ -166,7 +172,7 @@ impl Startup {
         let identity = identity.unwrap_or_else(|| Identity::new(&env));
         directory.iter().try_for_each(|directory| directory.check_tls(&config))?;
         let Listening { bound, http, address, pool, handlers } =
-            listen(&config, &identity, &env).await?;
+            listen(&config, &identity, &env, restarts).await?;
         let handlers = HandlersGuard(handlers);
         Ok(Startup {
             directory,
@@ -224,6 +230,7 @@ impl Startup {
         });
         let started = async {
             let core = node.core.clone();
+            let restarts = core.cluster.pool.restarts();
             settings::check_plain_open(&core.cluster, &core.options)?;
             self.waiting.set(readiness::awaited_members(&core.cluster));
             if resumed && core.options.cluster_name.is_some() {
@@ -235,7 +242,11 @@ impl Startup {
             }
             node.serve(&membership, monitor).await?;
             if core.options.ephemeral {
-                node.tasks.spawn(drain::run(core.clone(), drain.clone()).boxed());
+                node.tasks.spawn(restarts.supervise(
+                    "drain",
+                    (core.clone(), drain.clone()),
+                    |(core, drain)| drain::run(core.clone(), drain.clone()).boxed(),
+                ));
             }
             readiness::started(&core, resumed, &self.waiting, deadline).await?;
             sweeper::after_start(&core.service).await;
@@ -244,7 +255,7 @@ impl Startup {
             let mut readiness = Readiness::new(&core, node.handlers.0.clone(), expected);
             self.waiting.set("the expected nodes to join and replicas to be copied; `distkv status` shows the progress");
             readiness.wait(&core.disk, &core.departed, (!resumed).then_some(deadline)).await?;
-            node.tasks.spawn(readiness.run().boxed());
+            node.tasks.spawn(restarts.supervise("readiness", readiness, |it| it.run().boxed()));
             Ok(())
         };
         let started = started.await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::node::storage::Storage;
+use crate::tasks::spawn_blocking;
 use crate::types::{Error, Result};
 
 /// How long a stopping node waits for other references to the engine to be dropped.
@@ -13,7 +14,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn close(storage: Arc<Storage>) -> Result<()> {
-    let closed = tokio::task::spawn_blocking(move || storage.close()).await;
+    let closed = spawn_blocking(move || storage.close()).await;
     closed.map_err(|error| Error::internal("closing storage was interrupted").because(error))?
 }
 
@@ -32,7 +33,7 @@ pub(super) async fn release(storage: Arc<Storage>) -> Result<()> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let dropped = tokio::task::spawn_blocking(move || drop(engine)).await;
+    let dropped = spawn_blocking(move || drop(engine)).await;
     dropped.map_err(|error| Error::internal("closing storage was interrupted").because(error))
 }
 

@@ -21,6 +21,7 @@ use crate::node::storage::network::with_recorded_settings;
 use crate::raft::blocking;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
+use crate::tasks::Restarts;
 use crate::types::config::NodeOptions;
 use crate::types::{Environment, Error, NodeId, Result, level};
 
@@ -36,6 +37,7 @@ pub(crate) struct Supervisor {
     /// The task for the drain requests of other processes, and its signal to end.
     requests: Arc<Mutex<JoinSet<()>>>,
     stopped: watch::Sender<bool>,
+    restarts: Restarts,
 }
 
 /// The id and the handlers of the node's latest start.
@@ -70,15 +72,15 @@ impl Supervisor {
         shared: bool,
     ) -> BoxFuture<'static, Result<()>> {
         let (slot, drain, task) = (self.node.clone(), self.drain.clone(), self.requests.clone());
-        let stopped = self.stopped.subscribe();
+        let (stopped, restarts) = (self.stopped.subscribe(), self.restarts.clone());
         drain.configure(&options);
         Box::pin(async move {
             let (given, prepared) = (options.clone(), drain.clone());
             if let Some(requests) = blocking(move || prepare_drain(given, prepared, shared)).await?
             {
-                task.lock().await.spawn(Box::pin(requests.run(stopped)));
+                task.lock().await.spawn(requests.run(stopped, &restarts));
             }
-            Node::start_in(&mut *slot.lock().await, options, env, &drain).await
+            Node::start_in(&mut *slot.lock().await, options, env, &drain, &restarts).await
         })
     }
 
@@ -94,8 +96,15 @@ impl Supervisor {
             return Ok(describe(node, current, node.peer(), node.departed()));
         }
         let (departed, receiver) = watch::channel(None);
-        let task = supervise(self.node.clone(), current.clone(), self.drain.clone(), departed);
-        self.task.spawn(Box::pin(task));
+        let rejoin = Rejoin {
+            slot: self.node.clone(),
+            current: current.clone(),
+            drain: self.drain.clone(),
+            restarts: self.restarts.clone(),
+            departed,
+            next: None,
+        };
+        self.task.spawn(self.restarts.supervise("rejoin", rejoin, |it| Box::pin(it.run())));
         let peer = Peer::local(current.clone(), local_caller(&node.core));
         Ok(describe(node, current, peer, receiver))
     }
@@ -140,41 +149,55 @@ fn prepare_drain(
 }
 
 /// Restarts the node after each unrequested removal.
-async fn supervise(
+struct Rejoin {
     slot: Arc<Mutex<Slot>>,
     current: Arc<Current>,
     drain: Arc<Drain>,
+    restarts: Restarts,
     departed: Departed,
-) {
-    let mut slot = slot.lock().await;
-    while let Some(node) = &slot.node {
-        let (cluster, mut ended, mut requested) = (&node.core.cluster, node.departed(), false);
-        *current.0.write() = (node.id(), node.handlers.0.clone());
-        tokio::select! {
-            biased;
-            () = follow_leave(cluster, &mut requested) => {}
-            _ = ended.wait_for(Option::is_some) => {}
-        }
-        let departure = ended.borrow().clone();
-        // Below that level only an operator removes a member.
-        if requested
-            || cluster.state().level < level::DEPLOYS
-            || !matches!(departure, Some(Departure::Removed))
-        {
-            departed.send_replace(departure);
-            return;
-        }
-        let (mut options, env) = (NodeOptions::clone(&node.core.options), node.core.env.clone());
-        options.former = Some((cluster.id, rebuild::peers(cluster)));
-        options.listen = node.listen.to_string();
-        options.http_listen = node.http.map(|address| address.to_string());
-        if let Err(error) = slot.stop().await {
-            tracing::warn!(%error, "the removed node did not stop cleanly");
-        }
-        while let Err(error) = Node::start_in(&mut slot, options.clone(), env.clone(), &drain).await
-        {
-            tracing::error!(%error, "cannot join the cluster again; will retry");
-            tokio::time::sleep(RETRY).await;
+    /// What the node is to start with, from its removal until it has joined again.
+    next: Option<(NodeOptions, Environment)>,
+}
+
+impl Rejoin {
+    async fn run(&mut self) {
+        let Rejoin { slot, current, drain, restarts, departed, next } = self;
+        let mut slot = slot.lock().await;
+        loop {
+            if let Some((options, env)) = &*next {
+                if let Err(error) = slot.stop().await {
+                    tracing::warn!(%error, "the removed node did not stop cleanly");
+                }
+                while let Err(error) =
+                    Node::start_in(&mut slot, options.clone(), env.clone(), drain, restarts).await
+                {
+                    tracing::error!(%error, "cannot join the cluster again; will retry");
+                    tokio::time::sleep(RETRY).await;
+                }
+                *next = None;
+            }
+            let Some(node) = &slot.node else { return };
+            let (cluster, mut ended, mut requested) = (&node.core.cluster, node.departed(), false);
+            *current.0.write() = (node.id(), node.handlers.0.clone());
+            tokio::select! {
+                biased;
+                () = follow_leave(cluster, &mut requested) => {}
+                _ = ended.wait_for(Option::is_some) => {}
+            }
+            let departure = ended.borrow().clone();
+            // Below that level only an operator removes a member.
+            if requested
+                || cluster.state().level < level::DEPLOYS
+                || !matches!(departure, Some(Departure::Removed))
+            {
+                departed.send_replace(departure);
+                return;
+            }
+            let mut options = NodeOptions::clone(&node.core.options);
+            options.former = Some((cluster.id, rebuild::peers(cluster)));
+            options.listen = node.listen.to_string();
+            options.http_listen = node.http.map(|address| address.to_string());
+            *next = Some((options, node.core.env.clone()));
         }
     }
 }
@@ -192,3 +215,7 @@ async fn follow_leave(cluster: &ClusterView, requested: &mut bool) {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "supervisor_test.rs"]
+mod tests;

@@ -1,8 +1,9 @@
-//! Starts the background tasks, and gives each the parts of the node that it uses.
+//! Starts the supervised background tasks, and gives each the parts of the node that it uses.
 
 use std::sync::Arc;
 
 use futures::FutureExt;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{backups, discovery, incarnation, removal, settings};
@@ -28,38 +29,45 @@ pub(super) fn spawn_all(
     monitor: SpaceMonitor,
     handlers: Arc<Handlers>,
 ) {
-    // Takes the function, the parts that it borrows, and any further argument.
+    let (restarts, monitor) = (core.cluster.pool.restarts(), Arc::new(Mutex::new(monitor)));
+    // Takes the name, the function, the parts that it borrows, and any further argument.
     macro_rules! spawn {
-        ($run:path, [$($($part:ident).+),+] $(, $more:ident)?) => {{
-            let core = core.clone();
-            tasks.spawn(async move { $run($(&core.$($part).+),+ $(, $more)?).await }.boxed());
-        }};
+        ($name:literal, $run:path, [$($($part:ident).+),+] $(, $more:ident)?) => {
+            let state = (core.clone(), $($more.clone())?);
+            tasks.spawn(restarts.supervise($name, state, |(core, $($more)?)| {
+                $run($(&core.$($part).+),+ $(, $more)?).boxed()
+            }));
+        };
     }
-    spawn!(reconciler::run, [cluster, host, disk, backups, departed]);
-    spawn!(disk_monitor::run, [host, disk, departed], monitor);
-    spawn!(disk_stall::run, [host, disk, cluster.timers]);
-    spawn!(log_compaction::run, [cluster, host, disk]);
-    spawn!(reclaim::run, [host, disk]);
-    spawn!(compaction::run, [compaction, disk.storage]);
-    spawn!(usage::run, [cluster, host, quotas]);
-    spawn!(liveness::run, [cluster, host, disk, departed]);
-    spawn!(clocks::run, [cluster, host]);
-    spawn!(executor::run, [cluster, host, disk]);
-    spawn!(scheduler::run, [cluster, host, disk]);
-    spawn!(splitter::run, [cluster, host, disk, counters]);
-    spawn!(failover::run, [cluster, host]);
-    spawn!(quiescence::run, [cluster, host]);
-    spawn!(check_quorum::run, [cluster, host, counters]);
-    spawn!(catch_up::run, [cluster, host, disk]);
-    spawn!(access::run, [cluster, options]);
-    spawn!(resolver::run, [service]);
-    spawn!(key_groups::driver::run, [service]);
-    spawn!(sweeper::run, [service]);
-    spawn!(scrub::run, [cluster, host, disk, counters, options, env]);
-    spawn!(report::run, [host, disk]);
-    spawn!(discovery::run, [host, cluster, options]);
-    spawn!(settings::run, [cluster, disk, options]);
-    tasks.spawn(backups::run(core.clone(), handlers.clone()).boxed());
-    spawn!(removal::run, [cluster, departed], handlers);
-    spawn!(incarnation::run, [host, cluster, disk, departed]);
+    spawn!("reconciler", reconciler::run, [cluster, host, disk, backups, departed]);
+    spawn!("disk_monitor", disk_monitor::run, [host, disk, departed], monitor);
+    spawn!("disk_stall", disk_stall::run, [host, disk, cluster.timers]);
+    spawn!("log_compaction", log_compaction::run, [cluster, host, disk]);
+    spawn!("reclaim", reclaim::run, [host, disk]);
+    spawn!("compaction", compaction::run, [compaction, disk.storage]);
+    spawn!("usage", usage::run, [cluster, host, quotas]);
+    spawn!("liveness", liveness::run, [cluster, host, disk, departed]);
+    spawn!("clocks", clocks::run, [cluster, host]);
+    spawn!("executor", executor::run, [cluster, host, disk]);
+    spawn!("scheduler", scheduler::run, [cluster, host, disk]);
+    spawn!("splitter", splitter::run, [cluster, host, disk, counters]);
+    spawn!("failover", failover::run, [cluster, host]);
+    spawn!("quiescence", quiescence::run, [cluster, host]);
+    spawn!("check_quorum", check_quorum::run, [cluster, host, counters]);
+    spawn!("catch_up", catch_up::run, [cluster, host, disk]);
+    spawn!("access", access::run, [cluster, options]);
+    spawn!("resolver", resolver::run, [service]);
+    spawn!("key_groups", key_groups::driver::run, [service]);
+    spawn!("sweeper", sweeper::run, [service]);
+    spawn!("scrub", scrub::run, [cluster, host, disk, counters, options, env]);
+    spawn!("report", report::run, [host, disk]);
+    spawn!("discovery", discovery::run, [host, cluster, options]);
+    spawn!("settings", settings::run, [cluster, disk, options]);
+    tasks.spawn(restarts.supervise(
+        "backups",
+        (core.clone(), handlers.clone()),
+        |(core, handlers)| backups::run(core.clone(), handlers.clone()).boxed(),
+    ));
+    spawn!("removal", removal::run, [cluster, departed], handlers);
+    spawn!("incarnation", incarnation::run, [host, cluster, disk, departed]);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::tasks::spawn_blocking;
 use crate::types::os::warn_of_usage;
 
 /// Just longer than a probe's timeout, so that the first report can name the addresses that are silent.
@@ -69,6 +70,6 @@ pub(super) async fn warn(message: String) -> bool {
         warn_of_usage(&message);
         return true;
     }
-    let printed = tokio::task::spawn_blocking(move || warn_of_usage(&message));
+    let printed = spawn_blocking(move || warn_of_usage(&message));
     tokio::time::timeout(PRINT_TIMEOUT, printed).await.is_ok()
 }

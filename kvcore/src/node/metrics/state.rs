@@ -110,6 +110,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("disk_free_bytes", own.free_bytes, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
         ("disk_stalled", Some(own.stalled.into()), "Whether the disk has stopped completing log writes."),
+        ("task_restarts_total", Some(core.cluster.pool.restarts().total()), "Restarts of background tasks and replicas after a panic, and of the storage after a failure."),
         ("memory_limit_bytes", Some(core.options.storage.memory_limit), "The memory_limit setting."),
         ("process_resident_memory_bytes", resident_memory(), "Resident memory of the process, the host program included."),
         ("connections", count(connections.0), "Open incoming connections."),

@@ -10,6 +10,7 @@ use super::leader_location::Avoided;
 use crate::metadata::State;
 use crate::node::context::NodeHealth;
 use crate::placement::{Replica, Step, Target, plan, target_on_machines};
+use crate::tasks::spawn_blocking;
 use crate::types::{Bug, Error, NodeId, PartitionId, ReplicaId, Result, injected};
 
 /// A target placement and the steps to reach it.
@@ -108,7 +109,7 @@ fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
 
 /// Runs [`RebalancePlan::of`] on a blocking thread, since it is slow with many nodes and partitions.
 pub(crate) async fn compute_plan(state: Arc<State>) -> Result<RebalancePlan> {
-    let planned = tokio::task::spawn_blocking(move || RebalancePlan::of(&state)).await;
+    let planned = spawn_blocking(move || RebalancePlan::of(&state)).await;
     planned.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
 }
 

@@ -25,6 +25,7 @@ use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
 use crate::node::storage::space;
 use crate::raft::{Group, Weight, blocking};
+use crate::tasks::spawn_blocking;
 use crate::types::{NodeId, Result};
 
 /// How often the log size is checked.
@@ -104,13 +105,12 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
         due |= !full && flushed.elapsed() >= FLUSH_INTERVAL && disk.storage.engine().wants_flush();
         if (due || !purgeable.is_empty()) && flushed.elapsed() >= FLUSH_INTERVAL {
             let engine = disk.storage.engine();
-            match tokio::task::spawn_blocking(move || engine.flush()).await {
+            match spawn_blocking(move || engine.flush()).await {
                 Ok(Ok(())) => baseline = log_size,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "cannot flush the state, so logs are not compacted");
                 }
-                // The node is shutting down.
-                Err(_) => return,
+                Err(interrupted) => interrupted.resume(),
             }
             flushed = Instant::now();
         }

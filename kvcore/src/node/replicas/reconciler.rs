@@ -59,6 +59,9 @@ pub(crate) async fn run(
                 departed.send_replace(Some(Departure::Damaged(corruption.to_string())));
                 continue;
             }
+            if first_error.is_none() {
+                cluster.pool.restarts().record("storage");
+            }
             // Delay the cleanup, so that lost snapshot installs are redone before their markers are deleted.
             next_cleanup = Instant::now() + CLEANUP_INTERVAL;
         }
@@ -139,6 +142,10 @@ async fn restart_metadata(cluster: &ClusterView, disk: &Disk) -> Result<()> {
     let group = cluster.metadata.group();
     if group.health().running && group.corruption().is_none() && group.unreadable().is_none() {
         return Ok(());
+    }
+    if group.has_panicked() {
+        tracing::error!("a task of the metadata replica panicked; restarting the replica");
+        cluster.pool.restarts().record("metadata");
     }
     let tag = Tag { group: GroupId::Metadata, replica: group.tag().replica };
     cluster.metadata.restart(disk.storage.log(tag)?).await

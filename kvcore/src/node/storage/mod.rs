@@ -36,6 +36,7 @@ pub(crate) use self::options::has_single_file_state;
 use self::options::{open_state, wal_options};
 use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};
+use crate::tasks::spawn_blocking;
 use crate::types::config::StorageConfig;
 use crate::types::level::FeatureLevel;
 use crate::types::{Budget, Error, GroupId, Kind, MemoryPermit, ReplicaId, Result};
@@ -374,7 +375,7 @@ impl Storage {
     /// Runs [`reopen`](Storage::reopen) on a blocking thread, and marks corrupt replicas. Stop all replicas first.
     pub(super) async fn recover(self: &Arc<Self>, corruption: &Arc<CorruptReplicas>) -> Result<()> {
         let (storage, corruption) = (self.clone(), corruption.clone());
-        let reopened = tokio::task::spawn_blocking(move || {
+        let reopened = spawn_blocking(move || {
             storage.reopen(|group, replica, error| corruption.salvaged(group, replica, error))
         });
         reopened
@@ -395,7 +396,9 @@ impl Storage {
         // An unreadable sector fails the engine again as soon as compaction reaches it.
         let failure = self.engine.failure();
         let again = self.reopened.lock().is_some_and(|when| when.elapsed() < SALVAGE_WINDOW)
-            && failure.as_ref().is_some_and(|it| it.kind() != Kind::StorageFull);
+            && failure
+                .as_ref()
+                .is_some_and(|it| it.kind() != Kind::StorageFull && !it.is_out_of_descriptors());
         if failure.is_some() {
             self.staging.lost();
         }

@@ -353,7 +353,16 @@ impl Group {
 
     /// Whether the replica is running. The metrics alone do not show a panic of the openraft core.
     pub(super) fn is_running(&self, metrics: &RaftMetrics<Consensus>) -> bool {
-        metrics.running_state.is_ok() && !self.released.is_released()
+        metrics.running_state.is_ok() && !self.released.is_released() && !self.has_panicked()
+    }
+
+    /// A value for a task that the replica needs. If the task panics, the replica counts as stopped.
+    pub(crate) fn panic_guard(&self) -> impl Send + use<> {
+        self.fault.panic_guard()
+    }
+
+    pub(crate) fn has_panicked(&self) -> bool {
+        self.fault.has_panicked()
     }
 
     /// Whether this replica is a voter in its own membership, which implies that it finished its initial catch-up.

@@ -326,6 +326,17 @@ async fn close(nodes: Vec<TestNode>) {
 }
 
 #[tokio::test]
+async fn a_panic_in_the_state_machine_stops_the_replica() {
+    let nodes = three_nodes().await;
+    propose(&nodes, "one").await;
+    let group = nodes[leader(&nodes).unwrap()].group();
+    drop(tokio::time::timeout(Duration::from_secs(1), group.propose("panic".into())).await);
+    eventually("the panic is recorded", || group.has_panicked()).await;
+    assert!(!group.health().running);
+    close(nodes).await;
+}
+
+#[tokio::test]
 async fn replicas_apply_the_same_entries_in_the_same_order() {
     let nodes = three_nodes().await;
     let payloads: Vec<String> = (0..300).map(|number| format!("payload {number}")).collect();

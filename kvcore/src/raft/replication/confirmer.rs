@@ -141,10 +141,13 @@ impl Confirmer {
     }
 
     fn spawn_sender(&self, node: NodeId) {
-        tokio::spawn(self.clone().send(node));
+        let restarts = self.0.pool.restarts();
+        tokio::spawn(
+            restarts.supervise("confirmer", self.clone(), move |it| Box::pin(it.send(node))),
+        );
     }
 
-    async fn send(self, node: NodeId) {
+    async fn send(&self, node: NodeId) {
         let pacer = self.0.peers.lock().entry(node).or_default().pacer.clone();
         loop {
             // Lets the other reads of the same packet join.

@@ -32,7 +32,7 @@ use crate::raft::grants::Grants;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::staging::{Outgoing, Staging};
 use crate::raft::snapshot::{Chunks, Pins, SnapshotData, snapshot_ranges};
-use crate::raft::storage::fault::Fault;
+use crate::raft::storage::fault::{Fault, PanicGuard};
 use crate::raft::storage::log_store::{LogStore, record};
 use crate::raft::types::{
     Consensus, Location, Membership, Payload, Term, Vote, position_from_wire, position_to_wire,
@@ -85,6 +85,7 @@ impl RaftNetworkFactory<Consensus> for Network {
             staging: self.staging.clone(),
             pins: self.pins.clone(),
             fault: self.fault.clone(),
+            _panic: self.fault.panic_guard(),
             lease: self.lease.clone(),
             grants: self.grants.clone(),
             vote_hold: self.vote_hold.clone(),
@@ -103,6 +104,7 @@ pub(crate) struct Target {
     staging: Staging,
     pins: Pins,
     fault: Fault,
+    _panic: PanicGuard,
     lease: Lease,
     grants: Grants,
     vote_hold: VoteHold,

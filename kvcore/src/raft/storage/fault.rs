@@ -1,10 +1,11 @@
-//! Records a replica's storage faults, distinguishing corruption from other failures.
+//! Records a replica's panics and storage faults, distinguishing corruption from other failures.
 //!
 //! openraft passes errors on as text. But a replica with a corrupt log or state must not simply
 //! restart, and one whose disk fails reads must not remain leader, so both conditions are recorded
 //! before the error reaches openraft.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::raft::types::to_io;
@@ -18,6 +19,18 @@ pub(crate) struct Fault(Arc<Inner>);
 struct Inner {
     corruption: OnceLock<String>,
     unreadable: OnceLock<String>,
+    panicked: AtomicBool,
+}
+
+/// Held by each task of a replica. If the task panics, the replica counts as stopped, and its node restarts it.
+pub(crate) struct PanicGuard(Fault);
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.0.panicked.store(true, Ordering::Release);
+        }
+    }
 }
 
 impl Fault {
@@ -35,6 +48,14 @@ impl Fault {
         } else if error.is_unreadable() {
             self.0.unreadable.get_or_init(|| error.to_string());
         }
+    }
+
+    pub(crate) fn panic_guard(&self) -> PanicGuard {
+        PanicGuard(self.clone())
+    }
+
+    pub(crate) fn has_panicked(&self) -> bool {
+        self.0.panicked.load(Ordering::Acquire)
     }
 
     pub(crate) fn corruption(&self) -> Option<Error> {

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tracing::{Instrument, trace_span};
 
 use super::applied::{Applied, persisted};
-use super::fault::Fault;
+use super::fault::{Fault, PanicGuard};
 use super::generation::Generation;
 use super::log_store::{APPLY_BYTES, LogStore};
 use crate::engine::{Batch, Engine, Family, View, keys, range_deletes};
@@ -105,6 +105,7 @@ pub(in crate::raft) type Raft = openraft::Raft<Consensus, StateMachine>;
 
 /// One replica's state: an [`Apply`] over its part of the engine.
 pub struct StateMachine {
+    _panic: PanicGuard,
     lock: GroupLock,
     parts: Parts,
     applied: Applied,
@@ -147,6 +148,7 @@ impl StateMachine {
         let released = lock.released();
         let applied = Applied::default();
         let mut machine = StateMachine {
+            _panic: parts.fault.panic_guard(),
             lock,
             parts,
             applied,

@@ -33,6 +33,7 @@ use crate::rpc::accepted::{Accepted, Registry};
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::security::{Remote, Security};
 use crate::rpc::when_woken::when_woken;
+use crate::tasks::Restarts;
 use crate::types::access::Principal;
 use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
@@ -80,11 +81,24 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     /// Accepts connections until it is stopped, then waits for them to end.
-    pub(super) async fn run(self: Arc<Self>, listener: TcpListener) {
+    pub(super) async fn run(self: Arc<Self>, listener: TcpListener, restarts: Restarts) {
+        let state = (self, Some((NotInherited::new(&listener), listener)), JoinSet::new());
+        let accepting = restarts.supervise("listener", state, |(this, listening, tasks)| {
+            Box::pin(async {
+                if let Some((_, listener)) = &*listening {
+                    this.accept(listener, tasks).await;
+                }
+                *listening = None;
+                while tasks.join_next().await.is_some() {}
+            })
+        });
+        accepting.await;
+    }
+
+    async fn accept(self: &Arc<Self>, listener: &TcpListener, tasks: &mut JoinSet<()>) {
         let (limiter, restricted) =
             (ConnectionLimiter::new(), self.transport.security.is_restricted());
-        let registration = NotInherited::new(&listener);
-        let (mut tasks, mut pending, mut failing) = (JoinSet::new(), VecDeque::new(), false);
+        let (mut pending, mut failing) = (VecDeque::new(), false);
         loop {
             while tasks.try_join_next().is_some() {}
             let accepted = tokio::select! {
@@ -127,8 +141,6 @@ impl Acceptor {
                 tokio::task::yield_now().await;
             }
         }
-        drop((registration, listener));
-        while tasks.join_next().await.is_some() {}
     }
 
     async fn stopped(&self) {

@@ -41,6 +41,7 @@ use super::link::handshake::Identity;
 use super::link::inbound::{Budgets, Dispatcher};
 use super::link::{CloseOnDrop, CloseReason, Link};
 use super::message::Hello;
+use crate::tasks::Restarts;
 use crate::types::{ClusterId, Environment, Error, Kind, Limits, NodeId, Result, os};
 
 /// Covers the name lookup, the connection and the handshake.
@@ -87,6 +88,7 @@ pub(super) struct Inner {
     linked: watch::Sender<BTreeSet<NodeId>>,
     stop: watch::Sender<bool>,
     tasks: Mutex<Option<JoinSet<()>>>,
+    restarts: Restarts,
 }
 
 impl Pool {
@@ -112,6 +114,18 @@ impl Pool {
         env: Environment,
         security: Security,
     ) -> Pool {
+        Pool::with_restarts(identity, handler, limits, env, security, Restarts::default())
+    }
+
+    /// As [`with_security`](Pool::with_security), for a node whose record of restarts outlives the pool.
+    pub(crate) fn with_restarts(
+        identity: Identity,
+        handler: Option<Arc<dyn Handler>>,
+        limits: &Limits,
+        env: Environment,
+        security: Security,
+        restarts: Restarts,
+    ) -> Pool {
         let pool = Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
             discovered: Mutex::new((Vec::from_iter(identity.node.map(|node| node.0)), Vec::new())),
@@ -134,12 +148,20 @@ impl Pool {
             linked: watch::Sender::new(BTreeSet::new()),
             stop: watch::Sender::new(false),
             tasks: Mutex::new(Some(JoinSet::new())),
+            restarts,
         }));
         if let Some(tls) = pool.security().tls.clone() {
+            let watch =
+                pool.restarts().supervise("certificates", tls, |tls| Box::pin(tls.clone().watch()));
             // Fails only outside a runtime, where every call fails too.
-            drop(pool.0.spawn_until_closed(tls.watch()));
+            drop(pool.0.spawn_until_closed(watch));
         }
         pool
+    }
+
+    /// Supervises the tasks of this node or client.
+    pub(crate) fn restarts(&self) -> &Restarts {
+        &self.0.restarts
     }
 
     /// The security settings.
@@ -172,7 +194,10 @@ impl Pool {
     /// # Errors
     /// `Closed` after [`Pool::close`].
     pub fn serve_http(&self, listener: TcpListener, node: Arc<dyn Monitored>) -> Result<()> {
-        self.0.spawn_until_closed(http::serve(listener, node))
+        let serve = self.restarts().supervise("http", (listener, node), |(listener, node)| {
+            Box::pin(http::serve(listener, node.clone()))
+        });
+        self.0.spawn_until_closed(serve)
     }
 
     /// Runs a task until the pool is closed or dropped.
@@ -270,6 +295,7 @@ impl Pool {
             Arc::new(accept),
             gateway,
             self.0.stop.subscribe(),
+            self.0.restarts.clone(),
         ))
     }
 

@@ -24,6 +24,7 @@ use super::remembered::RememberedFile;
 use super::revocation::Revocations;
 use super::server_name;
 use super::verifier::{Verifier, expiry};
+use crate::tasks::spawn_blocking;
 use crate::types::access::Principal;
 use crate::types::config::TlsConfig;
 use crate::types::{Error, Result};
@@ -129,12 +130,12 @@ impl Certificates {
             return Ok(None);
         }
         let (config, address) = (config.clone(), address.map(str::to_owned));
-        tokio::task::spawn_blocking(move || {
-            Certificates::open(config, address.as_deref(), remembered)
-        })
-        .await
-        .map_err(|error| Error::internal("loading the TLS files was interrupted").because(error))?
-        .map(Some)
+        spawn_blocking(move || Certificates::open(config, address.as_deref(), remembered))
+            .await
+            .map_err(|error| {
+                Error::internal("loading the TLS files was interrupted").because(error)
+            })?
+            .map(Some)
     }
 
     /// The blocking form of [`load`](Certificates::load), for a configuration that enables TLS.
@@ -222,9 +223,8 @@ impl Certificates {
         loop {
             tokio::time::sleep(POLL).await;
             let this = self.clone();
-            if let Ok(reloaded) = tokio::task::spawn_blocking(move || this.reload()).await {
-                self.report(reloaded);
-            }
+            let reloaded = spawn_blocking(move || this.reload()).await;
+            self.report(reloaded.unwrap_or_else(|interrupted| interrupted.resume()));
         }
     }
 

@@ -28,6 +28,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 
 pub use self::certificates::Certificates;
 pub use self::host_key::{HostKey, HostKeys};
+use crate::tasks::spawn_blocking;
 use crate::types::access::{Principal, TokenHash};
 use crate::types::{Error, Kind, Result};
 
@@ -161,7 +162,7 @@ impl Security {
 
     async fn host_key(&self, address: Option<String>) -> Option<HostKey> {
         let (read, permit) = (self.host_keys.clone()?, self.lookup.clone().lock_owned().await);
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let _permit = permit;
             read(address.as_deref())
         });

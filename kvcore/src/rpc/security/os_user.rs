@@ -1,5 +1,6 @@
 //! Finds the OS user of a local TCP client in the kernel's socket tables. An unlisted socket is refused.
 
+use crate::tasks::spawn_blocking;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +11,7 @@ use tokio::sync::Mutex;
 /// Whether the socket that connected from `peer` to `local` belongs to this process's user.
 pub(super) async fn is_same(lookup: Arc<Mutex<()>>, local: SocketAddr, peer: SocketAddr) -> bool {
     let permit = lookup.lock_owned().await;
-    let found = tokio::task::spawn_blocking(move || {
+    let found = spawn_blocking(move || {
         let _permit = permit;
         // A table is not read atomically and may skip a row.
         (0..3).find_map(|_| owner("tcp", local, peer).or_else(|| owner("tcp6", local, peer)))

@@ -4,7 +4,7 @@
 //! - `inheritance` keeps locks and sockets out of forked children.
 //! - `ownership` gives the files that root creates to the owner of their directory.
 //! - `platform` holds the calls that differ between operating systems, and `apple` the unsafe ones among them.
-//! - `resources` reads the limits on memory and file descriptors, and CPU times.
+//! - `resources` reads the limits on memory, threads and file descriptors, and CPU times.
 //! - `signals` keeps the host's signals away from the library's threads.
 //! - `warning` writes warnings to the log or to stderr.
 //!
@@ -30,7 +30,8 @@ pub(crate) use platform::{
     allocate, boot_id, boot_time, host_name, kernel_id, machine_id, process_name, thread_id,
 };
 pub(crate) use resources::{
-    cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,
+    cgroup_memory, check_threads, descriptor_limit, idle_time, no_thread, reserved_descriptors,
+    runnable_time,
 };
 pub use signals::{block_only_sigpipe, block_signals};
 pub(crate) use warning::{print_warning, warn_of_data_at_risk, warn_of_usage};

@@ -1,9 +1,43 @@
-//! The process's limits on memory and file descriptors, which the host process owns, and CPU times.
+//! The process's limits on memory, threads and file descriptors, which the host process owns, and CPU times.
 
 use std::fs;
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{OnceLock, RwLock};
+use std::thread;
 use std::time::Duration;
+
+use super::block_signals;
+use crate::types::{Error, Result};
+
+/// Checks that `count` more threads can start, before a call to code that cannot report a failure to start one.
+///
+/// # Errors
+/// `Internal`, with the remedy.
+pub(crate) fn check_threads(count: usize) -> Result<()> {
+    // A thread that has ended may count against the limit for a moment longer.
+    const MARGIN: usize = 2;
+    let exit = RwLock::new(());
+    let started = thread::scope(|scope| {
+        let held = exit.write();
+        let wait = || {
+            block_signals();
+            drop(exit.read());
+        };
+        let start =
+            |_| thread::Builder::new().name("distkv-check".into()).spawn_scoped(scope, wait);
+        let threads = Vec::from_iter((0..count + MARGIN).map(start));
+        drop(held);
+        let joined = threads.into_iter().map(|thread| thread.map(|it| drop(it.join())));
+        Vec::from_iter(joined).into_iter().collect::<std::io::Result<()>>()
+    });
+    started.map_err(no_thread)
+}
+
+/// The error for a thread that did not start.
+pub(crate) fn no_thread(error: std::io::Error) -> Error {
+    let message = "cannot start a thread; retry later, or raise the limit (`ulimit -u`, or the container's limit of tasks)";
+    Error::internal(message).because(error)
+}
 
 /// The soft limit on open files.
 pub(crate) fn descriptor_limit() -> u32 {

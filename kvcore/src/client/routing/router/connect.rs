@@ -1,13 +1,12 @@
 //! A thin client's first contact with its cluster.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::{Router, follow_members};
+use super::Router;
 use crate::rpc::Pool;
 use crate::types::config::{cluster_name, is_dns_name};
 use crate::types::{Error, Kind, Result};
@@ -53,8 +52,7 @@ impl Router {
             .with("endpoints", router.0.endpoints.read().join(","))
             .because(error)
         })?;
-        let pool = &router.0.pool;
-        pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
+        router.follow_members()?;
         Ok(router)
     }
 

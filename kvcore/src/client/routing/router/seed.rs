@@ -1,8 +1,6 @@
 //! Starts a forked child's routing table from its parent's.
 
-use std::sync::Arc;
-
-use super::{Router, RoutingTable, follow_members};
+use super::{Router, RoutingTable};
 use crate::rpc::Pool;
 use crate::types::{ClusterId, Result};
 
@@ -38,7 +36,7 @@ impl RouterSeed {
         router.0.layout.set_roots(self.roots);
         *router.0.table.write() =
             RoutingTable { cluster: self.cluster, members, ..RoutingTable::default() };
-        pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
+        router.follow_members()?;
         router.refresh();
         Ok(router)
     }

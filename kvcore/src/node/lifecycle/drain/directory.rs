@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::control::Drain;
 use crate::node::storage::drain_file::{DrainFile, DrainReport};
-use crate::raft::blocking;
+use crate::tasks::{Restarts, spawn_blocking};
 use crate::types::Result;
 
 /// The poll interval during a drain, and otherwise.
@@ -39,22 +41,34 @@ impl DirectoryRequests {
         let outdated = if shared { 0 } else { file.lasting_request() };
         let written = file.report().filter(|_| shared);
         let round = written.as_ref().map_or(0, |report| report.round);
-        Ok(Self { file, drain, outdated, last_request: None, round, written }.exchange())
+        let mut requests = Self { file, drain, outdated, last_request: None, round, written };
+        requests.exchange();
+        Ok(requests)
     }
 
     /// Runs until `stopped` is set, and then writes the final status.
-    pub(in crate::node) async fn run(mut self, mut stopped: watch::Receiver<bool>) {
-        loop {
-            let period = if self.last_request.is_some() { PERIOD } else { IDLE_PERIOD };
-            let last = tokio::time::timeout(period, stopped.wait_for(|it| *it)).await.is_ok();
-            match blocking(move || Ok(self.exchange())).await {
-                Ok(next) if !last => self = next,
-                _ => return,
-            }
-        }
+    pub(in crate::node) fn run(
+        self,
+        stopped: watch::Receiver<bool>,
+        restarts: &Restarts,
+    ) -> BoxFuture<'static, ()> {
+        let state = (Arc::new(Mutex::new(self)), stopped);
+        restarts.supervise("drain_requests", state, |(requests, stopped)| {
+            Box::pin(async {
+                let (mut period, mut last) = (PERIOD, false);
+                while !last {
+                    last = tokio::time::timeout(period, stopped.wait_for(|it| *it)).await.is_ok();
+                    let requests = requests.clone();
+                    let requested = spawn_blocking(move || requests.lock().exchange()).await;
+                    let requested = requested.unwrap_or_else(|interrupted| interrupted.resume());
+                    period = if requested { PERIOD } else { IDLE_PERIOD };
+                }
+            })
+        })
     }
 
-    fn exchange(mut self) -> Self {
+    /// Returns whether a drain is requested.
+    fn exchange(&mut self) -> bool {
         if self.file.is_request_held() || ![0, self.outdated].contains(&self.file.lasting_request())
         {
             (self.last_request, self.round) = (Some(Instant::now()), self.round.wrapping_add(1));
@@ -68,6 +82,6 @@ impl DirectoryRequests {
         if self.written.as_ref() != Some(&report) {
             self.file.set_report(self.written.insert(report));
         }
-        self
+        self.last_request.is_some()
     }
 }

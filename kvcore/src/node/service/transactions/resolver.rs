@@ -27,6 +27,7 @@ const MAX_CONCURRENT_RELEASES: usize = 256;
 
 /// Runs until it is dropped. One batch per partition is in flight at a time.
 pub(crate) async fn run(service: &KvService) {
+    service.outbox.reset();
     let mut sending = FuturesUnordered::new();
     let mut releasing = FuturesUnordered::new();
     let mut pause = std::pin::pin!(tokio::time::sleep(Duration::ZERO));

@@ -1,0 +1,10 @@
+//! Layer 1: keeps work going through panics and shortages of threads.
+//!
+//! - `blocking` runs work that may block, on reserved threads if no other can start.
+//! - `restarts` restarts long-lived tasks that panic, and records that for `health` and the metrics.
+
+mod blocking;
+mod restarts;
+
+pub(crate) use blocking::{BlockingPool, Interrupted, spawn_blocking};
+pub(crate) use restarts::Restarts;
