@@ -18,9 +18,10 @@ use super::execution::runtime::{Runtime, workers};
 use super::execution::starts;
 use super::process::{exit, fork, system};
 use crate::client::LocalNode;
-use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state};
+use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state, prepare_owner};
 use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
+use crate::types::os::Owner;
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
 const MAX_START_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -96,12 +97,12 @@ impl Node {
     /// # Errors
     /// As [`start`](Node::start).
     pub fn start_with(config: NodeOptions) -> Op<Node> {
-        Node::launch(config, true)
+        Node::launch(config, true, None)
     }
 
     /// With `drain`, an ephemeral node drains when its start is cancelled or its process is told to stop. In a shared
-    /// store, the participants decide that.
-    pub(super) fn launch(mut config: NodeOptions, drain: bool) -> Op<Node> {
+    /// store, the participants decide that, and have found the directory's `owner`.
+    pub(super) fn launch(mut config: NodeOptions, drain: bool, owner: Option<Owner>) -> Op<Node> {
         if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
         }
@@ -110,7 +111,9 @@ impl Node {
         {
             return Op::ready(Err(error));
         }
-        let runtime = match Runtime::start("distkv-node", workers(8)) {
+        let owner = owner.map(Ok).or_else(|| config.data_dir.as_mut().map(prepare_owner));
+        let start_runtime = |owner| Runtime::start_as(owner, "distkv-node", workers(8));
+        let runtime = match owner.unwrap_or(Ok(Owner::default())).and_then(start_runtime) {
             Ok(runtime) => runtime,
             Err(error) => return Op::ready(Err(error)),
         };

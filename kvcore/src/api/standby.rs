@@ -20,11 +20,11 @@ use super::participant::Participant;
 use super::process::system;
 use crate::client::HostedNode;
 use crate::node::{
-    HostOutcome, SharedFile, SharedHost, SharedUsers, Waiting, with_recorded_settings,
+    HostOutcome, SharedFile, SharedHost, SharedUsers, Waiting, prepare_owner,
+    with_recorded_settings,
 };
 use crate::types::config::NodeOptions;
-use crate::types::os::no_thread;
-use crate::types::os::{block_signals, warn_of_data_at_risk};
+use crate::types::os::{Owner, block_signals, no_thread, warn_of_data_at_risk};
 use crate::types::{Error, Kind, Result};
 
 /// How often a participant checks for a free lock or a new host.
@@ -60,17 +60,20 @@ pub(super) fn start_participant(
     let (hosted, drainer, registration) = (node.clone(), handle.clone(), handle.register());
     let run = move || {
         block_signals();
-        let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
-        let opened = file.and_then(|file| {
+        let mut dir = options.data_dir.clone().unwrap_or_default();
+        let opened = prepare_owner(&mut dir).and_then(|owner| {
+            owner.assume();
+            let file = SharedFile::open(&dir)?;
             let users = Arc::new(SharedUsers::open(file.dir())?);
-            requests.open(users.clone()).map(|()| (users, file))
+            requests.open(file.dir(), users.clone()).map(|()| (owner, users, file))
         });
         match opened {
-            Ok((users, file)) => {
+            Ok((owner, users, file)) => {
                 options.data_dir = Some(file.dir().to_owned());
                 let (registers_as_user, initial_outcome) =
                     (options.has_network_settings(), users.outcome());
                 Standby {
+                    owner,
                     file,
                     users,
                     options,
@@ -95,6 +98,7 @@ pub(super) fn start_participant(
 }
 
 struct Standby {
+    owner: Owner,
     file: SharedFile,
     users: Arc<SharedUsers>,
     requests: Arc<SharedDrain>,
@@ -183,7 +187,7 @@ impl Standby {
     }
 
     fn start_node(&self) -> Result<Node> {
-        let starting = Node::launch(self.options.clone(), false);
+        let starting = Node::launch(self.options.clone(), false, Some(self.owner.clone()));
         while !starting.is_ready_within(POLL)? {
             if self.stops_within(Duration::ZERO) {
                 starting.cancel();
@@ -265,7 +269,7 @@ impl Standby {
                 }
                 let mut options = self.options.clone();
                 options.start_timeout = left;
-                let node = Node::launch(options, false).wait()?;
+                let node = Node::launch(options, false, Some(self.owner.clone())).wait()?;
                 return self.drain(&node, deadline.saturating_duration_since(Instant::now()));
             }
             if left.is_zero() {

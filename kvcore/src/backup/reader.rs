@@ -10,6 +10,7 @@ use super::block::{Record, decompress};
 use super::header::{BackupInfo, Header, Totals};
 use super::options::Progress;
 use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER, VERSION};
+use crate::types::os::as_process;
 use crate::types::{Error, Kind, Result};
 
 /// The input to read a backup from.
@@ -24,6 +25,15 @@ pub enum Source {
 impl From<PathBuf> for Source {
     fn from(path: PathBuf) -> Source {
         Source::File(path)
+    }
+}
+
+/// The host's stream, which is read with the host's permissions.
+struct HostStream(Box<dyn Read + Send>);
+
+impl Read for HostStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        as_process(|| self.0.read(buffer))
     }
 }
 
@@ -57,7 +67,7 @@ impl Reader {
     /// `InvalidArgument` if it cannot be opened or is not a backup, `Unsupported` for a newer format, `Corruption`.
     pub fn open(source: Source) -> Result<Reader> {
         match source {
-            Source::Stream(input) => Reader::new(input, 0),
+            Source::Stream(input) => Reader::new(Box::new(HostStream(input)), 0),
             Source::File(path) => {
                 let (file, size) = open_file(&path)?;
                 Reader::new(Box::new(file), size)

@@ -67,5 +67,6 @@ pub(crate) use storage::has_single_file_state;
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
 pub(crate) use storage::network::with_recorded_settings;
+pub(crate) use storage::owner::prepare_owner;
 pub(crate) use storage::shared_users::{HostOutcome, SharedUsers};
 pub(crate) use storage::sharing::{SharedFile, SharedHost};

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::types::os::NotInherited;
+use crate::types::os::{NotInherited, poll_as_process};
 use crate::types::{Error, Kind, Result};
 
 /// Beyond this many connections the oldest is closed, so idle ones cannot block a probe.
@@ -58,7 +58,7 @@ pub(super) async fn serve(listener: &TcpListener, node: Arc<dyn Monitored>) {
     let _registration = NotInherited::new(listener);
     let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
     loop {
-        let Ok((tcp, _)) = listener.accept().await else {
+        let Ok((tcp, _)) = poll_as_process(listener.accept()).await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };

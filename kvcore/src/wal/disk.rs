@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::types::os::{allocate, inherit_owner, private_file};
+use crate::types::os::{allocate, private_file};
 use crate::types::{Bug, injected};
 
 /// The unit of `st_blocks`, in bytes.
@@ -131,9 +131,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = private_file().read(true).truncate(true).open(path)?;
-        inherit_owner(path);
-        Ok(Arc::new(file))
+        Ok(Arc::new(private_file().read(true).truncate(true).open(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

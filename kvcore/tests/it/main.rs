@@ -33,6 +33,8 @@ mod read_batches;
 mod read_only_transactions;
 mod replacement;
 mod replica_ids;
+#[cfg(target_os = "linux")]
+mod running_as_root;
 mod shared_directory;
 mod splits;
 mod tls_cluster;

@@ -62,9 +62,9 @@ impl SharedDrain {
     ///
     /// # Errors
     /// As [`DrainFile::create`].
-    pub(in crate::api) fn open(&self, users: Arc<SharedUsers>) -> Result<()> {
+    pub(in crate::api) fn open(&self, dir: &Path, users: Arc<SharedUsers>) -> Result<()> {
         if self.limit.is_some() {
-            let drain = DrainFile::create(&self.dir)?;
+            let drain = DrainFile::create(dir)?;
             if drain.lasting_request() != 0 && users.is_unused() {
                 drain.set_lasting_request(0)?;
             }

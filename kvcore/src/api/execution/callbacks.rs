@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::types::os::as_process;
+
 pub(in crate::api) type Callback = Box<dyn FnOnce() + Send>;
 
 thread_local! {
@@ -83,7 +85,7 @@ pub(in crate::api) fn in_callback() -> bool {
 /// Runs a callback and catches its panics. The caller may already be unwinding, and a second panic would abort.
 pub(in crate::api) fn run(callback: Callback) {
     let outer = IN_CALLBACK.replace(true);
-    let result = std::panic::catch_unwind(AssertUnwindSafe(callback));
+    let result = as_process(|| std::panic::catch_unwind(AssertUnwindSafe(callback)));
     IN_CALLBACK.set(outer);
     if result.is_err() {
         tracing::error!("a callback panicked");

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use crate::types::os::{block_signals, no_thread};
+use crate::types::os::{as_process, block_signals, no_thread};
 use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
@@ -417,7 +417,7 @@ impl<T> Shared<T> {
         if let State::Pending { waker, callback, held } = before {
             drop(held);
             if let Some(waker) = waker {
-                waker.wake();
+                as_process(|| waker.wake());
             }
             if let Some(callback) = callback {
                 run(callback);

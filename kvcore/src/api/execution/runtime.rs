@@ -12,7 +12,7 @@ use super::callbacks::CallbackQueue;
 use super::log_filter::hide_openraft;
 use crate::api::process::fork;
 use crate::tasks::BlockingPool;
-use crate::types::os::{block_signals, check_threads};
+use crate::types::os::{Owner, block_signals, check_threads};
 use crate::types::{Error, Kind, Result};
 
 /// How long shutdown waits for blocking tasks.
@@ -39,6 +39,15 @@ pub(in crate::api) struct Runtime {
 
 impl Runtime {
     pub(in crate::api) fn start(name: &'static str, threads: usize) -> Result<Arc<Runtime>> {
+        Runtime::start_as(Owner::default(), name, threads)
+    }
+
+    /// Starts a runtime whose threads act as the owner of a directory.
+    pub(in crate::api) fn start_as(
+        owner: Owner,
+        name: &'static str,
+        threads: usize,
+    ) -> Result<Arc<Runtime>> {
         // tokio would panic.
         check_threads(threads + RESERVED_THREADS)?;
         let (callbacks, blocking) = (CallbackQueue::default(), BlockingPool::default());
@@ -49,6 +58,7 @@ impl Runtime {
             .thread_keep_alive(THREAD_KEEP_ALIVE)
             .on_thread_start(move || {
                 block_signals();
+                owner.assume();
                 callbacks.set_current();
                 pool.set_current();
                 hide_openraft();

@@ -11,6 +11,7 @@ use crate::api::config::options::CallOptions;
 use crate::api::execution::callbacks;
 use crate::api::execution::op::{self, Op};
 use crate::types::expiry::TtlOptions;
+use crate::types::os::as_process;
 use crate::types::{Consistency, Error, Result, Revision};
 
 /// The current entry, and the channel for its new value.
@@ -67,7 +68,8 @@ impl Client {
         ttl: TtlOptions,
         options: CallOptions,
     ) -> Op<Option<Revision>> {
-        self.start_update(key, move |found| future::ready(Ok(change(found))), ttl, options)
+        let change = move |found| future::ready(Ok(as_process(|| change(found))));
+        self.start_update(key, change, ttl, options)
     }
 
     /// Like `update`, for a `change` that may block or fail. It is called and dropped on the callback thread;

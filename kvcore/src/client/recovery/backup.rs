@@ -18,6 +18,7 @@ use crate::client::retry;
 use crate::client::routing::mode::RoutingMode;
 use crate::rpc::message::{self, BackupReply, backup::Step};
 use crate::tasks::spawn_blocking;
+use crate::types::os::Owner;
 use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, Kind, NodeId, Result};
 
@@ -50,9 +51,22 @@ impl Client {
         options: BackupOptions,
         timeout: Duration,
     ) -> Result<BackupInfo> {
+        self.backup_as(Owner::default(), destination, options, timeout).await
+    }
+
+    /// As [`backup`](Client::backup), with an owner's permissions for the destination.
+    pub(crate) async fn backup_as(
+        &self,
+        owner: Owner,
+        destination: Destination,
+        options: BackupOptions,
+        timeout: Duration,
+    ) -> Result<BackupInfo> {
         let restarts = if matches!(destination, Destination::File(_)) { RESTARTS } else { 0 };
         let ((output, queue), (opened, is_open)) = (mpsc::channel(1), oneshot::channel());
-        let writing = spawn_blocking(move || write(destination, opened, queue, options.progress));
+        let writing = spawn_blocking(move || {
+            owner.run(|| write(destination, opened, queue, options.progress))
+        });
         let copied = match is_open.await {
             Ok(()) => self.copy_with_restarts(&output, restarts, options.rate, timeout).await,
             Err(_) => Ok(()),

@@ -20,6 +20,7 @@ use crate::backup::{
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed, restore::Step};
 use crate::tasks::{Interrupted, spawn_blocking};
+use crate::types::os::as_process;
 use crate::types::{Error, Freshness, Kind, PartitionId, Result};
 
 /// The size of a request, unless one value is larger.
@@ -51,7 +52,7 @@ impl Verified {
         let (_, id) = Reader::new(Box::new(self.file), size)?.read_all(&mut |records, read| {
             visit(records)?;
             let overall = Progress { done: size + read.done, total: 2 * size, ..read };
-            progress.iter().for_each(|report| report(overall));
+            progress.iter().for_each(|report| as_process(|| report(overall)));
             Ok(())
         })?;
         if id != self.id {
@@ -190,17 +191,19 @@ pub(super) fn verify<T>(
     chunks: &mpsc::Sender<T>,
     progress: Option<OnProgress>,
 ) -> Result<Verified> {
-    if path.metadata().is_ok_and(|found| !found.is_file()) {
+    if as_process(|| path.metadata()).is_ok_and(|found| !found.is_file()) {
         let message =
             "a restore into a running cluster reads the backup twice, so it needs a regular file";
         return Err(Error::invalid_argument(message).with("file", path.display()));
     }
-    let (file, size) = open_file(path)?;
+    let (file, size) = as_process(|| open_file(path))?;
     let reader = Reader::new(Box::new(file.try_clone()?), size)?;
     let header = reader.header().clone();
     let (info, id) = reader.read_all(&mut |_, read| {
         progress.iter().for_each(|report| {
-            report(Progress { done: read.done, total: 2 * size, ..Progress::default() })
+            as_process(|| {
+                report(Progress { done: read.done, total: 2 * size, ..Progress::default() })
+            })
         });
         if chunks.is_closed() { Err(cancelled()) } else { Ok(()) }
     })?;

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
+use crate::types::os::acting_user;
 use crate::types::{Error, Kind};
 
 /// The only disk error that RocksDB recovers from.
@@ -96,6 +97,11 @@ fn classify_open(text: &str) -> (Kind, &'static str) {
         (
             Kind::InvalidArgument,
             "data directory is in use by another process or already open in this one",
+        )
+    } else if text.contains("Permission denied") && acting_user().is_some() {
+        (
+            classify(text),
+            "root works as the owner of the data directory, who cannot open it; check where its links lead, and give its files to the owner with `chown -R`",
         )
     } else if text.contains("Permission denied") {
         (classify(text), "data directory cannot be opened; give it to this user with `chown -R`")

@@ -21,6 +21,7 @@
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
 //! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only. `threads` prepares RocksDB for a fork.
+//! `owner` makes its background jobs act as the directory's owner in a process that runs as root.
 
 mod backlog;
 mod disk;
@@ -28,6 +29,8 @@ mod error;
 mod export;
 mod import;
 mod options;
+#[allow(unsafe_code)]
+mod owner;
 mod reclaim;
 mod run_writer;
 mod small_files;
@@ -74,6 +77,8 @@ type Rocks = DBWithThreadMode<SingleThreaded>;
 /// An open database. The fields are dropped in this order.
 struct Database {
     rocks: Rocks,
+    /// The descriptor whose path RocksDB has got instead of the directory's.
+    descriptor: Option<std::fs::File>,
     _threads: InUse,
 }
 
@@ -112,8 +117,9 @@ impl RocksEngine {
         options.validate()?;
         prepare(dir).map_err(|error| error.with("directory", dir.display()))?;
         let threads = InUse::new(options.background_jobs)?;
-        let (options, families) = options.build()?;
-        let rocks = Rocks::open_cf_descriptors(&options, dir, families)
+        let (mut options, families) = options.build()?;
+        let (path, descriptor) = owner::prepare(&mut options, dir)?;
+        let rocks = Rocks::open_cf_descriptors(&options, path, families)
             .map_err(|error| error::on_open(error, dir))?;
         import::remove_leftovers(dir)?;
         small_files::merge(&rocks)?;
@@ -124,7 +130,7 @@ impl RocksEngine {
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
         Ok(RocksEngine {
-            database: Arc::new(Database { rocks, _threads: threads }),
+            database: Arc::new(Database { rocks, descriptor, _threads: threads }),
             directory: PinnedPath::open(dir)?,
             writes,
             cached,
@@ -228,7 +234,10 @@ impl Drop for RocksEngine {
             let directory = self.database.path().display();
             tracing::warn!(%error, %directory, "cannot flush the storage engine on close");
         }
-        if self.directory.check().is_err() && self.database.path().join("CURRENT").exists() {
+        if self.database.descriptor.is_none()
+            && self.directory.check().is_err()
+            && self.database.path().join("CURRENT").exists()
+        {
             // Closing would rewrite the manifest of the store that has taken this path.
             std::mem::forget(Arc::clone(&self.database));
         }

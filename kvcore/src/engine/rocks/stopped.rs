@@ -36,7 +36,9 @@ impl StoppedEngine {
         let (options, families) = options::for_read_only();
         let rocks = Rocks::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|error| error::on_open(error, dir))?;
-        Ok(StoppedEngine { database: Arc::new(Database { rocks, _threads: threads }) })
+        Ok(StoppedEngine {
+            database: Arc::new(Database { rocks, descriptor: None, _threads: threads }),
+        })
     }
 
     /// A view of the stored data. Reads verify checksums.

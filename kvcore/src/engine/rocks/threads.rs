@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::Env;
 
-use crate::types::os::{check_threads, name_new_threads};
+use crate::types::os::{acting_user, as_process, check_threads, name_new_threads};
 use crate::types::{Error, Kind, Result};
 
 /// How long a fork waits for idle threads to end.
@@ -75,12 +75,14 @@ impl InUse {
             pools.threads = Threads::Running;
         }
         // RocksDB names its threads only with glibc, so they are started here. It gives a quarter of the jobs to flushes.
-        if cfg!(target_env = "musl")
+        // They must not inherit the user that this thread acts as, either.
+        if (cfg!(target_env = "musl") || acting_user().is_some())
             && let Some([low, high]) = list()
         {
             let jobs = background_jobs as usize;
             let flushes = (jobs / 4).max(1);
-            resize([low.len().max(jobs.saturating_sub(flushes)), high.len().max(flushes)]);
+            let low = low.len().max(jobs.saturating_sub(flushes)).max(1);
+            as_process(|| resize([low, high.len().max(flushes)]));
         }
         Ok(InUse(()))
     }

@@ -16,6 +16,7 @@ use crate::node::context::{ClusterView, Core};
 use crate::node::service::dispatch::Handlers;
 use crate::raft::blocking;
 use crate::rpc::{Monitored, Peer, message};
+use crate::types::os::Owner;
 use crate::types::{Error, Kind, Result, level};
 
 const PERIOD: Duration = Duration::from_millis(250);
@@ -95,12 +96,18 @@ async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<(
     let (progress, mut options) = (Arc::new(Notify::new()), BackupOptions::default());
     let notify = progress.clone();
     options.progress = Some(Arc::new(move |_| notify.notify_one()));
-    let (new, old) = (dir.to_owned(), dir.to_owned());
+    let mut new = dir.to_owned();
     let work = async {
-        let path = blocking(move || rotation::prepare(&new, cluster, number, now_ms)).await?;
-        let info = Box::pin(client.backup(path.clone().into(), options, REQUEST_TIMEOUT)).await?;
+        let prepare = move || {
+            let owner = Owner::of(&mut new)?;
+            let path = owner.run(|| rotation::prepare(&new, cluster, number, now_ms))?;
+            Ok((owner, new, path))
+        };
+        let (owner, old, path) = blocking(prepare).await?;
+        let backup = client.backup_as(owner.clone(), path.clone().into(), options, REQUEST_TIMEOUT);
+        let info = Box::pin(backup).await?;
         tracing::info!(?path, keys = info.keys, "wrote a scheduled backup");
-        blocking(move || rotation::prune(&old, cluster, number, keep)).await
+        blocking(move || owner.run(|| rotation::prune(&old, cluster, number, keep))).await
     };
     let stalled = async { while tokio::time::timeout(STALL, progress.notified()).await.is_ok() {} };
     let result = tokio::select! {

@@ -15,6 +15,7 @@ use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
 use crate::tasks::Restarts;
 use crate::types::config::{NodeOptions, listen_address};
+use crate::types::os::poll_as_process;
 use crate::types::{Environment, Error, Result};
 
 /// A node's open ports.
@@ -106,7 +107,8 @@ async fn bind(option: &str, address: &str) -> Result<(TcpListener, SocketAddr)> 
     let unusable = |error: std::io::Error| {
         Error::invalid_argument("cannot listen on the address").with(option, address).because(error)
     };
-    let listener = TcpListener::bind(listen_address(option, address)?).await.map_err(unusable)?;
+    let binding = TcpListener::bind(listen_address(option, address)?);
+    let listener = poll_as_process(binding).await.map_err(unusable)?;
     let bound = listener.local_addr().map_err(unusable)?;
     Ok((listener, bound))
 }

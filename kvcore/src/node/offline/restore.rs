@@ -14,10 +14,11 @@ use crate::node::storage::directory::{
     Directory, LOCK, LOG, PEERS, RESTORING, STATE, SUBDIRECTORIES, TLS_REQUIRED, is_empty_dir,
 };
 use crate::node::storage::identity::{self, ClusterMembership, Identity};
+use crate::node::storage::owner::prepare_owner;
 use crate::partition::Importer;
 use crate::raft::offline;
 use crate::types::config::{ClusterConfig, StorageConfig};
-use crate::types::os::private_file;
+use crate::types::os::{as_process, private_file};
 use crate::types::{ClusterId, Environment, Error, GroupId, PartitionId, Result, Revision, level};
 use crate::wal::{self, Tag, Wal};
 
@@ -44,6 +45,18 @@ pub fn restore(
 ) -> Result<BackupInfo> {
     let reader = Reader::open(source)?;
     let plan = Plan::new(&reader, options, env)?;
+    let mut dir = dir.to_owned();
+    let proceed = |progress| as_process(|| proceed(progress));
+    prepare_owner(&mut dir)?.run(|| restore_into(&dir, plan, reader, env, &proceed))
+}
+
+fn restore_into(
+    dir: &Path,
+    plan: Plan,
+    reader: Reader,
+    env: &Environment,
+    proceed: &dyn Fn(Progress) -> Result<()>,
+) -> Result<BackupInfo> {
     let (had_dir, had_lock) = (dir.exists(), dir.join(LOCK).exists());
     let directory = Directory::lock(dir)?;
     let dir = directory.path();

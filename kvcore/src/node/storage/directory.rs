@@ -9,9 +9,12 @@ use std::path::{Path, PathBuf};
 use super::corruption::MARKER_DIR;
 use super::identity::{self, Identity};
 use super::network;
+use super::owner::give_files;
 use super::space::{RESERVE, is_reserve};
 use crate::types::config::NodeOptions;
-use crate::types::os::{LockFile, PinnedPath, create_private_dir, inherit_owner, private_file};
+use crate::types::os::{
+    LockFile, PinnedPath, acting_user, create_private_dir, give_to_owner, private_file,
+};
 use crate::types::{Error, Kind, NodeId, Result};
 use crate::wal;
 
@@ -41,15 +44,9 @@ pub(crate) struct Directory {
 impl Drop for Directory {
     fn drop(&mut self) {
         if self.writable {
-            inherit_owners(&self.path);
+            // For systems on which root cannot act as the owner.
+            give_files(&self.path);
         }
-    }
-}
-
-/// Applies [`inherit_owner`] to the files that do not get it when they are created, above all RocksDB's.
-pub(super) fn inherit_owners(dir: &Path) {
-    for name in SUBDIRECTORIES.into_iter().chain([RESTORING, TLS_REQUIRED]) {
-        inherit_owner(&dir.join(name));
     }
 }
 
@@ -63,7 +60,6 @@ impl Directory {
         let unusable = |error| unusable(error, path);
         check_collisions(path)?;
         let lock = LockFile::new(private_file().open(path.join(LOCK)).map_err(unusable)?);
-        inherit_owner(&path.join(LOCK));
         try_lock(&lock, path)?;
         // After a crash, directory entries such as a new identity file may not be durable yet.
         File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
@@ -171,6 +167,9 @@ pub(crate) fn revocations_file(dir: &Path) -> Result<PathBuf> {
 
 pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
     let message = match error.kind() {
+        std::io::ErrorKind::PermissionDenied if acting_user().is_some() => {
+            "root works as the owner of the data directory, who cannot use it; check where its links lead, and give its files to the owner with `chown -R`"
+        }
         std::io::ErrorKind::PermissionDenied => {
             "the data directory cannot be used; run as its owner, or give it to this user with `chown -R`"
         }
@@ -196,7 +195,9 @@ fn create_durably(path: &Path) -> std::io::Result<()> {
     create_durably(parent)?;
     match create_private_dir(path) {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-        made => made?,
+        Err(error) => return Err(error),
+        // For systems on which root cannot act as the owner.
+        Ok(()) => give_to_owner(parent, &|depth, name| depth == 0 && path.ends_with(name)),
     }
     File::open(parent)?.sync_all()
 }

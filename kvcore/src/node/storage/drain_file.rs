@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{LOCK, create, unusable};
 use super::identity::Identity;
+use super::owner::prepare_owner;
 use super::sharing::open_own;
 use crate::types::os::LockFile;
 use crate::types::{Error, Kind, Result};
@@ -105,7 +106,9 @@ impl DrainFile {
     /// `InvalidArgument` if no ephemeral node has used the directory, or this user cannot.
     pub(crate) fn open(dir: &Path) -> Result<DrainFile> {
         if dir.join(NAME).try_exists().map_err(|error| unusable(error, dir))? {
-            return DrainFile::create(dir);
+            let mut path = dir.to_owned();
+            let file = prepare_owner(&mut path)?.run_apart(|| open_own(&path, NAME))?;
+            return Ok(DrainFile { file, dir: dir.to_owned() });
         }
         let cause = "no ephemeral node of version 0.4.0 or later has opened this directory; check the path, or use `leave` for a node on a persistent disk";
         Err(Error::invalid_argument(cause).with("data_dir", dir.display()))

@@ -3,6 +3,7 @@
 //! - `directory` defines the layout and locks the directory.
 //! - `identity` stores the node's id and membership.
 //! - `options` derives the options of the log and the engine.
+//! - `owner` prepares the directory for a process that runs as root.
 //! - `sharing` chooses which of several processes runs the node.
 //! - `space` tracks free disk space and the reserve.
 //! - `corruption` records corrupt replicas.
@@ -16,6 +17,7 @@ pub(super) mod identity;
 pub(super) mod inspect;
 pub(super) mod network;
 mod options;
+pub(super) mod owner;
 pub(super) mod shared_users;
 pub(super) mod sharing;
 pub(super) mod space;
@@ -101,7 +103,8 @@ impl Storage {
                     Wal::open(&dir.join(LOG), wal_options(config, &log_sequence, &sync_seconds))?;
                 // Must happen before the node joins a cluster; see `check`.
                 wal.establish()?;
-                directory::inherit_owners(dir);
+                // For systems on which root cannot act as the owner.
+                owner::give_files(dir);
                 (Logs::Disk(wal), engine)
             }
         };

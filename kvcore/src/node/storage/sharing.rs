@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::directory::{create, unusable};
 use super::identity::Identity;
 use crate::rpc::{HostKey, HostKeys};
-use crate::types::os::{LockFile, PinnedPath, inherit_owner, private_file};
+use crate::types::os::{LockFile, PinnedPath, private_file};
 use crate::types::{ClusterId, Error, NodeId, Result};
 
 const NAME: &str = "distkv-shared";
@@ -134,7 +134,6 @@ pub(super) fn open_own(dir: &Path, name: &str) -> Result<LockFile> {
         let cause = "the data directory holds a file that distkv did not create, under a name that it needs; move the file";
         return Err(Error::invalid_argument(cause).with("file", path.display()));
     }
-    inherit_owner(&path);
     Ok(file)
 }
 

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use super::Storage;
 use crate::types::config::StorageConfig;
-use crate::types::os::{allocate, inherit_owner, private_file};
+use crate::types::os::{allocate, private_file};
 use crate::types::{Error, Kind, Result};
 
 /// The name of the reserve file.
@@ -242,7 +242,6 @@ impl Reserve {
             if free > low {
                 if allocated > self.wanted && is_reserve(&self.path) {
                     private_file().open(&self.path)?.set_len(self.wanted)?;
-                    inherit_owner(&self.path);
                 }
                 return Ok(Level::Plenty);
             }
@@ -274,7 +273,6 @@ impl Reserve {
             return Ok(true);
         }
         let file = private_file().open(&self.path).map_err(at_path)?;
-        inherit_owner(&self.path);
         match allocate(&file, self.wanted) {
             Ok(true) if allocated_bytes(&self.path)? >= self.wanted => Ok(true),
             // Copy-on-write file systems may report success and leave the file sparse.

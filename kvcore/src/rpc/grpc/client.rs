@@ -20,6 +20,7 @@ use crate::rpc::security::Security;
 use crate::rpc::when_woken::when_woken;
 use crate::types::access::Principal;
 use crate::types::config::check_address;
+use crate::types::os::poll_as_process;
 use crate::types::{Error, Kind, Result};
 
 /// Dials an address and opens a stream. The connection lives as long as the stream, and is pinged while in use.
@@ -40,7 +41,7 @@ pub(in crate::rpc) async fn dial(
     connector.set_nodelay(true);
     let endpoints = Mutex::new(None);
     let connect = || {
-        let connecting = connector.call(origin.clone());
+        let connecting = poll_as_process(connector.call(origin.clone()));
         async {
             let tcp = connecting.await.map_err(|error| unavailable(&error))?.into_inner();
             let found = tcp.local_addr().and_then(|local| Ok((local, tcp.peer_addr()?)));

@@ -35,7 +35,7 @@ use crate::rpc::security::{Remote, Security};
 use crate::rpc::when_woken::when_woken;
 use crate::tasks::Restarts;
 use crate::types::access::Principal;
-use crate::types::os::NotInherited;
+use crate::types::os::{NotInherited, poll_as_process};
 use crate::types::{Owner, Result};
 
 /// The delay after `accept` fails, for example for lack of file descriptors.
@@ -103,7 +103,7 @@ impl Acceptor {
             while tasks.try_join_next().is_some() {}
             let accepted = tokio::select! {
                 () = self.stopped() => break,
-                accepted = listener.accept() => accepted,
+                accepted = poll_as_process(listener.accept()) => accepted,
             };
             let (tcp, peer) = match accepted {
                 Ok(accepted) => accepted,

@@ -27,6 +27,7 @@ use super::verifier::{Verifier, expiry};
 use crate::tasks::spawn_blocking;
 use crate::types::access::Principal;
 use crate::types::config::TlsConfig;
+use crate::types::os::as_process;
 use crate::types::{Error, Result};
 
 const POLL: Duration = Duration::from_secs(1);
@@ -70,7 +71,7 @@ struct OptionalFile {
 
 impl OptionalFile {
     fn read(&self) -> Result<Option<Vec<u8>>> {
-        let absent = !self.required && matches!(self.path.try_exists(), Ok(false));
+        let absent = !self.required && matches!(as_process(|| self.path.try_exists()), Ok(false));
         (!absent).then(|| read(&self.path)).transpose()
     }
 }
@@ -306,7 +307,7 @@ impl Files {
         let optional = host.is_none() && config.cert.is_none() && config.key.is_none();
         let own = config.cert.or(in_dir("tls.crt")).zip(config.key.or(in_dir("tls.key")));
         let own = match optional {
-            true => own.filter(|(cert, key)| cert.exists() || key.exists()),
+            true => own.filter(|(cert, key)| as_process(|| cert.exists() || key.exists())),
             false => Some(own.ok_or_else(|| incomplete("both tls_cert and tls_key"))?),
         };
         let file = |set: Option<PathBuf>, name| OptionalFile {

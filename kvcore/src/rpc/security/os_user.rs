@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
+use crate::types::os::as_process;
+
 /// Whether the socket that connected from `peer` to `local` belongs to this process's user.
 pub(super) async fn is_same(lookup: Arc<Mutex<()>>, local: SocketAddr, peer: SocketAddr) -> bool {
     let permit = lookup.lock_owned().await;
@@ -16,7 +18,7 @@ pub(super) async fn is_same(lookup: Arc<Mutex<()>>, local: SocketAddr, peer: Soc
         // A table is not read atomically and may skip a row.
         (0..3).find_map(|_| owner("tcp", local, peer).or_else(|| owner("tcp6", local, peer)))
     });
-    found.await.is_ok_and(|owner| owner == Some(rustix::process::geteuid().as_raw()))
+    found.await.is_ok_and(|owner| owner == Some(as_process(rustix::process::geteuid).as_raw()))
 }
 
 fn owner(table: &str, local: SocketAddr, peer: SocketAddr) -> Option<u32> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
+use crate::types::os::as_process;
 use crate::types::{Error, Kind, Result};
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -19,11 +20,12 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
         ));
     }
     let mut bytes = Vec::new();
-    let read =
+    let read = as_process(|| {
         path.metadata().and_then(|found| match found.is_file() && found.len() <= MAX_FILE_BYTES {
             true => File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes),
             false => Err(io::Error::other("it must be a regular file of at most 1 MiB")),
-        });
+        })
+    });
     read.map_err(invalid_because(path, "cannot read the TLS file"))?;
     Ok(bytes)
 }

@@ -5,24 +5,21 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::ownership::{copy_owner, earliest_creation, inherit_owner};
 use crate::types::{Error, Kind, Result};
 
 /// Creates a directory that only its owner can enter.
 pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
-    earliest_creation();
-    DirBuilder::new().mode(0o700).create(path).map(|()| inherit_owner(path))
+    DirBuilder::new().mode(0o700).create(path)
 }
 
 /// Options that open a file for writing, and create it for its owner alone if it is missing.
 pub(crate) fn private_file() -> OpenOptions {
-    earliest_creation();
     let mut options = File::options();
     options.write(true).create(true).truncate(false).mode(0o600);
     options
 }
 
-/// Replaces a file atomically and durably, through `STEM.new`. An existing file keeps its mode, and its owner if root replaces it.
+/// Replaces a file atomically and durably, through `STEM.new`. An existing file keeps its mode.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = private_file().truncate(true).open(&temporary)?;
@@ -31,8 +28,6 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     {
         file.set_permissions(old.permissions())?;
     }
-    copy_owner(path.file_name().unwrap_or_default(), &temporary);
-    inherit_owner(&temporary);
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;

@@ -1,8 +1,9 @@
 //! Small operating system helpers that several layers share. The only part of `types` that does I/O.
 //!
+//! - `credentials` lets single threads of a root process act as another user.
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
 //! - `inheritance` keeps locks and sockets out of forked children.
-//! - `ownership` gives the files that root creates to the owner of their directory.
+//! - `ownership` finds the user as whom root works in a directory.
 //! - `platform` holds the calls that differ between operating systems, and `apple` the unsafe ones among them.
 //! - `resources` reads the limits on memory, threads and file descriptors, and CPU times.
 //! - `signals` keeps the host's signals away from the library's threads.
@@ -13,6 +14,7 @@
 #[cfg(target_vendor = "apple")]
 #[allow(unsafe_code)]
 mod apple;
+mod credentials;
 mod files;
 mod inheritance;
 mod ownership;
@@ -21,9 +23,14 @@ mod resources;
 mod signals;
 mod warning;
 
+#[cfg(feature = "rocksdb")]
+pub(crate) use credentials::{User, act_as};
+pub(crate) use credentials::{acting_user, as_process, poll_as_process};
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
 pub(crate) use inheritance::{LockFile, NotInherited};
-pub(crate) use ownership::inherit_owner;
+#[cfg(feature = "rocksdb")]
+pub(crate) use ownership::descriptor_path;
+pub(crate) use ownership::{Owner, give_to_owner};
 #[cfg(feature = "rocksdb")]
 pub(crate) use platform::name_new_threads;
 pub(crate) use platform::{

@@ -1,75 +1,239 @@
-//! Changes the owner of files that root creates to that of their directory, so that a command run with `sudo` does
-//! not lock a service out of its files.
+//! Finds the user as whom root works in a directory: its owner, or that of the directory in which it will be created.
 //!
-//! That owner can replace any entry at any time. So changes go through descriptors, never follow a symbolic or hard link,
-//! and skip files that were created before this process's first.
-//! Errors are ignored, as on a file system without owners: the process can use its own files either way.
+//! The kernel then keeps root from changing anything that this user could not, whatever links the directory holds, and
+//! new files belong to the user from the start. Files that root has left in the directory are given to the user first.
 
-use std::ffi::OsStr;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::ffi::OsString;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
 
 use rustix::fs::{
-    AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, open, openat, statat,
+    AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, open, openat, readlinkat,
+    stat, statat,
 };
-use rustix::io::Result;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::process::geteuid;
 
-use super::platform::creation_time;
+use super::credentials::{User, act_as, as_process, as_user, try_act_as};
+use super::platform::{SEARCH, is_proc};
+use super::signals::block_signals;
+use crate::types::{Error, Result};
 
+/// As in Linux's own path resolution.
+const MAX_LINKS: usize = 40;
 /// More levels than a data directory has.
-const DEPTH: usize = 4;
+const MAX_DEPTH: usize = 5;
+/// Takes the place of root's group, which a directory keeps after `chown USER`.
+const NO_GROUP: u32 = 65534;
 const READ: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
 
-/// The earliest time that a file of this process can have, in seconds. Call it before creating one.
-pub(super) fn earliest_creation() -> i64 {
-    static EARLIEST: AtomicI64 = AtomicI64::new(i64::MAX);
-    // File systems use a coarser clock, and the wall clock can step back.
-    let now = clock_gettime(ClockId::Realtime).tv_sec - 1;
-    EARLIEST.fetch_min(now, Ordering::Relaxed).min(now)
+/// Whose permissions the work in a directory has. The default is the process's own.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Owner {
+    user: Option<User>,
+    /// The descriptor to which a replaced path refers.
+    _directory: Option<Arc<OwnedFd>>,
 }
 
-/// Applies to a file or directory, and to everything below it. Does nothing unless this process is root.
-pub(crate) fn inherit_owner(path: &Path) {
-    copy_owner(OsStr::new("."), path);
-}
-
-/// Like [`inherit_owner`], with the owner of the sibling entry `from`.
-pub(super) fn copy_owner(from: &OsStr, path: &Path) {
-    if rustix::process::geteuid().is_root()
-        && let (Some(parent), Some(name)) = (path.parent(), path.file_name())
-    {
-        let parent = open(Path::new(".").join(parent), READ | OFlags::DIRECTORY, Mode::empty());
-        parent.and_then(|parent| copy(&parent, from, name, DEPTH)).unwrap_or(());
-    }
-}
-
-fn copy(parent: &OwnedFd, from: &OsStr, name: &OsStr, depth: usize) -> Result<()> {
-    let owner = statat(parent, from, AtFlags::SYMLINK_NOFOLLOW)?;
-    let kind = |it: &Stat| FileType::from_raw_mode(it.st_mode);
-    let changes = |it: &Stat| {
-        let has_one_name = kind(it).is_dir() || kind(it).is_file() && it.st_nlink == 1;
-        it.st_uid == 0 && owner.st_uid != 0 && has_one_name
-    };
-    let listed = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
-    if !changes(&listed) && !kind(&listed).is_dir() {
-        return Ok(());
-    }
-    let entry = openat(parent, name, READ | OFlags::NOFOLLOW, Mode::empty())?;
-    let opened = fstat(&entry)?;
-    let created = creation_time(&entry).map_or(opened.st_mtime.into(), i128::from);
-    if changes(&opened) && created >= earliest_creation().into() {
-        fchown(&entry, Some(Uid::from_raw(owner.st_uid)), Some(Gid::from_raw(owner.st_gid)))?;
-    }
-    if kind(&opened).is_dir() && depth > 0 {
-        for child in Dir::read_from(entry.as_fd())?.map_while(Result::ok) {
-            let name = child.file_name().to_bytes();
-            if !matches!(name, b"." | b".." | b"lost+found") {
-                copy(&entry, OsStr::new("."), OsStr::from_bytes(name), depth - 1).unwrap_or(());
+impl Owner {
+    /// The owner of an absolute path, which need not exist, if this process is root. If the owner cannot search its
+    /// parents, the path is replaced by one that is valid as long as the result or a clone exists. Blocks.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if one user's link leads to another's directory, or the owner cannot reach the directory.
+    pub(crate) fn of(path: &mut PathBuf) -> Result<Owner> {
+        as_process(|| {
+            let Some(found) = Found::at(path)? else { return Ok(Owner::default()) };
+            let Found { directory, status, missing, user } = found;
+            let existing = path.ancestors().nth(missing.components().count()).unwrap_or(path);
+            let by_descriptor = descriptor_path(&directory);
+            let reaches = |path: &Path| stat(path).is_ok_and(|it| is_same_file(&it, &status));
+            let test =
+                || try_act_as(Some(user)).map(|_| (reaches(existing), reaches(&by_descriptor)));
+            match on_new_thread(test)? {
+                Ok((true, _)) => Ok(Owner { user: Some(user), _directory: None }),
+                Ok((false, true)) => {
+                    *path = by_descriptor.components().chain(missing.components()).collect();
+                    Ok(Owner { user: Some(user), _directory: Some(Arc::new(directory)) })
+                }
+                Ok((false, false)) => {
+                    let cause = "root works as the directory's owner, who cannot reach it; let the owner search its parents, or mount /proc";
+                    Err(Error::invalid_argument(cause).with("directory", path.display()))
+                }
+                Err(error) => {
+                    tracing::warn!(%error, ?path, owner = user.uid, "root cannot act as the directory's owner here, and follows the links in it; run as the owner");
+                    Ok(Owner::default())
+                }
             }
+        })
+    }
+
+    /// Makes this thread act as the owner from now on. Only for the library's threads.
+    pub(crate) fn assume(&self) {
+        act_as(self.user);
+    }
+
+    /// Runs `work` as the owner. Only for the library's threads.
+    pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+        as_user(self.user, work)
+    }
+
+    /// As [`run`](Owner::run), for a thread that may be the host's.
+    pub(crate) fn run_apart<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        match self.user {
+            Some(_) => on_new_thread(|| self.run(work))?,
+            None => self.run(work),
         }
     }
-    Ok(())
+}
+
+/// For work that changes its thread's ids. A thread of the host's would lose settings such as its parent-death signal.
+fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("distkv-owner".into()).spawn_scoped(scope, || {
+            block_signals();
+            work()
+        });
+        let thread =
+            thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
+        thread.join().map_err(|_| Error::internal("a thread panicked"))
+    })
+}
+
+/// A path that leads to an open file on Linux, whatever becomes of its name.
+pub(crate) fn descriptor_path(file: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// The last directory of a path that exists.
+struct Found {
+    directory: OwnedFd,
+    status: Stat,
+    /// The rest of the path.
+    missing: PathBuf,
+    user: User,
+}
+
+impl Found {
+    /// `None` unless this thread is root and the directory is another user's. It resolves one name at a time, to see who
+    /// has made each link. A name that cannot be opened counts as missing: its use reports the cause.
+    fn at(path: &Path) -> Result<Option<Found>> {
+        if !geteuid().is_root() {
+            return Ok(None);
+        }
+        let names = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
+        let (mut rest, mut authors) = (names(path), Vec::new());
+        let start = if path.is_absolute() { "/" } else { "." };
+        let mut directory = open(start, SEARCH, Mode::empty()).map_err(std::io::Error::from)?;
+        while let Some(name) = rest.pop() {
+            if let Ok(next) = openat(&directory, &name, SEARCH | OFlags::NOFOLLOW, Mode::empty()) {
+                directory = next;
+                continue;
+            }
+            let link = read_link(&directory, &name).filter(|_| authors.len() < MAX_LINKS);
+            let Some((author, target)) = link else {
+                rest.push(name);
+                break;
+            };
+            authors.push(author);
+            // The text of a link such as `/proc/PID/root` is not where it leads.
+            match is_proc(&directory).then(|| openat(&directory, &name, SEARCH, Mode::empty())) {
+                Some(Ok(next)) => directory = next,
+                _ => rest.extend(names(&target)),
+            }
+        }
+        let status = fstat(&directory).map_err(std::io::Error::from)?;
+        if let Some(author) = authors.into_iter().find(|it| *it != status.st_uid && is_user(*it)) {
+            let cause = "root does not follow a user's symbolic link to a directory that is not that user's; give the path that it leads to, or run as that user";
+            return Err(Error::invalid_argument(cause)
+                .with("directory", path.display())
+                .with("user", author));
+        }
+        let gid = if status.st_gid == 0 { NO_GROUP } else { status.st_gid };
+        let (user, missing) = (User { uid: status.st_uid, gid }, rest.iter().rev().collect());
+        Ok(is_user(user.uid).then_some(Found { directory, status, missing, user }))
+    }
+}
+
+/// The user who has made a symbolic link, and its text.
+fn read_link(directory: &OwnedFd, name: &OsString) -> Option<(u32, PathBuf)> {
+    let link = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
+    let target = OsString::from_vec(readlinkat(directory, name, Vec::new()).ok()?.into_bytes());
+    // The directory's owner may have replaced a link of root's meanwhile, or made a hard link to one.
+    let is_certain = link.st_uid != 0 || is_only_name(directory, name, &link);
+    Some((if is_certain { link.st_uid } else { fstat(directory).ok()?.st_uid }, target.into()))
+}
+
+/// Whether this is neither root nor the id that a user namespace shows for the users outside it.
+fn is_user(uid: u32) -> bool {
+    let has = |line: &str| {
+        let numbers: Vec<u64> = line.split_whitespace().flat_map(str::parse).collect();
+        matches!(numbers[..], [first, _, count] if (first..first + count).contains(&uid.into()))
+    };
+    let map = || std::fs::read_to_string("/proc/self/uid_map").ok();
+    uid != 0 && map().is_none_or(|map| map.lines().any(has))
+}
+
+fn is_same_file(one: &Stat, other: &Stat) -> bool {
+    (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino)
+}
+
+/// Whether an entry is the only name of a file, and has been since `status` was read.
+fn is_only_name(directory: &OwnedFd, name: impl rustix::path::Arg, status: &Stat) -> bool {
+    let version = |it: &Stat| (it.st_nlink, it.st_ctime, it.st_ctime_nsec);
+    let now = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW);
+    status.st_nlink == 1
+        && now.is_ok_and(|now| is_same_file(&now, status) && version(&now) == version(status))
+}
+
+/// Gives root's files below a directory to its owner, if this thread is root. `wanted` gets the depth, from 0, and the name
+/// of each entry. Links are skipped, and so is a directory that holds only other names. Errors are ignored, since the
+/// use of the file reports them. Blocks.
+pub(crate) fn give_to_owner(path: &Path, wanted: &dyn Fn(usize, &str) -> bool) {
+    if let Ok(Some(found)) = Found::at(path)
+        && found.missing.as_os_str().is_empty()
+        && let Ok(directory) = openat(&found.directory, ".", READ, Mode::empty())
+    {
+        give_entries(&directory, found.user, wanted, 0);
+    }
+}
+
+/// Returns whether the directory is empty or has a wanted entry.
+fn give_entries(
+    directory: &OwnedFd,
+    user: User,
+    wanted: &dyn Fn(usize, &str) -> bool,
+    depth: usize,
+) -> bool {
+    let Ok(entries) = Dir::read_from(directory) else { return false };
+    let (mut has_wanted, mut has_other) = (false, false);
+    let give = |name: &str| {
+        let kind = |it: &Stat| FileType::from_raw_mode(it.st_mode);
+        let is_candidate = |it: &Stat| match kind(it) {
+            FileType::Directory => depth < MAX_DEPTH && [0, user.uid].contains(&it.st_uid),
+            kind => kind.is_file() && it.st_uid == 0,
+        };
+        statat(directory, name, AtFlags::SYMLINK_NOFOLLOW).ok().filter(is_candidate)?;
+        let entry = openat(directory, name, READ | OFlags::NOFOLLOW, Mode::empty()).ok()?;
+        let status = fstat(&entry).ok().filter(is_candidate)?;
+        let is_ours = match kind(&status) {
+            FileType::Directory => give_entries(&entry, user, wanted, depth + 1),
+            _ => is_only_name(directory, name, &status),
+        };
+        let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
+        (is_ours && status.st_uid == 0).then(|| fchown(&entry, Some(uid), Some(gid)))
+    };
+    for entry in entries.map_while(std::result::Result::ok) {
+        match &*entry.file_name().to_string_lossy() {
+            "." | ".." | "lost+found" => {}
+            name if wanted(depth, name) => {
+                has_wanted = true;
+                give(name);
+            }
+            _ => has_other = true,
+        }
+    }
+    has_wanted || !has_other
 }

@@ -5,11 +5,12 @@
 use std::fs::File;
 use std::time::Duration;
 
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod calls {
-    use rustix::fs::{AtFlags, FallocateFlags, StatxFlags, fallocate, statx};
+    use rustix::fs::{FallocateFlags, OFlags, PROC_SUPER_MAGIC, fallocate, fstatfs};
     use rustix::time::ClockId;
 
     pub(super) const BOOT_CLOCK: ClockId = ClockId::Boottime;
@@ -22,9 +23,10 @@ mod calls {
         Some(nix::unistd::gettid().as_raw())
     }
 
-    pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
-        let status = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok()?;
-        (status.stx_mask & StatxFlags::BTIME.bits() != 0).then_some(status.stx_btime.tv_sec)
+    pub(super) const SEARCH: OFlags = OFlags::PATH;
+
+    pub(super) fn is_proc(directory: &std::os::fd::OwnedFd) -> bool {
+        fstatfs(directory).is_ok_and(|found| found.f_type == PROC_SUPER_MAGIC)
     }
 
     pub(super) fn allocate(file: &std::fs::File, size: u64) -> rustix::io::Result<()> {
@@ -47,8 +49,10 @@ mod calls {
         None
     }
 
-    pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
-        Some(rustix::fs::fstat(file).ok()?.st_birthtime)
+    pub(super) const SEARCH: rustix::fs::OFlags = rustix::fs::OFlags::RDONLY;
+
+    pub(super) fn is_proc(_: &std::os::fd::OwnedFd) -> bool {
+        false
     }
 
     /// APFS is copy-on-write, so allocating ahead would guarantee nothing.
@@ -81,9 +85,12 @@ pub(crate) fn thread_id() -> Option<i32> {
     calls::thread_id()
 }
 
-/// When a file was created, in seconds since the epoch, if its file system records that.
-pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
-    calls::creation_time(file)
+/// The flags that open a directory only to look up names in it.
+pub(super) const SEARCH: OFlags = calls::SEARCH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+/// Whether a directory belongs to `/proc`.
+pub(super) fn is_proc(directory: &std::os::fd::OwnedFd) -> bool {
+    calls::is_proc(directory)
 }
 
 /// Gives a name to the threads that `spawn` starts without naming them. On Linux, they inherit the calling thread's.
