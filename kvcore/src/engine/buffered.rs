@@ -193,7 +193,8 @@ impl<E: Engine> Shared<E> {
             drop(tables);
             // A view may still hold the table.
             if let Some(table) = Arc::into_inner(oldest) {
-                let emptied = table.recycle();
+                let full = table.size() >= self.table_bytes / 2;
+                let emptied = table.recycle(full);
                 let previous = self.tables.write().cache.replace_table(emptied);
                 // Freed outside the lock.
                 drop(previous);

@@ -24,21 +24,32 @@ struct Entry {
     hash: u64,
     /// The offset of the key; the value follows it.
     at: usize,
-    key: usize,
-    /// The value's length; `None` for a tombstone.
-    value: Option<usize>,
+    key: u32,
+    /// The value's length, or [`TOMBSTONE`].
+    value: u32,
     /// The bytes available for the value.
-    capacity: usize,
+    capacity: u32,
+}
+
+const TOMBSTONE: u32 = u32::MAX;
+
+/// The memory of an entry: on average, its place in the hash table and half a free one, and then its sorted copy.
+const ENTRY_BYTES: usize = 5 * size_of::<Entry>() / 2;
+
+/// The length of a key or a value, which the limits keep far below 4 GiB.
+fn length(bytes: &[u8]) -> u32 {
+    bytes.len() as u32
 }
 
 impl Entry {
     fn key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        bytes.get(self.at..self.at + self.key).unwrap_or_default()
+        bytes.get(self.at..self.at + self.key as usize).unwrap_or_default()
     }
 
     fn value<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
-        let start = self.at + self.key;
-        self.value.map(|value| bytes.get(start..start + value).unwrap_or_default())
+        let start = self.at + self.key as usize;
+        (self.value != TOMBSTONE)
+            .then(|| bytes.get(start..start + self.value as usize).unwrap_or_default())
     }
 }
 
@@ -120,22 +131,22 @@ impl Memtable {
             Family::Meta => &mut index.meta,
         };
         let new = value.unwrap_or_default();
-        let length = value.map(<[u8]>::len);
+        let value = value.map_or(TOMBSTONE, length);
         let existing =
             entries.find_mut(hash, |entry| entry.hash == hash && entry.key(bytes) == key);
         match existing {
-            Some(entry) if new.len() <= entry.capacity => {
-                entry.value = length;
-                let start = entry.at + entry.key;
+            Some(entry) if length(new) <= entry.capacity => {
+                entry.value = value;
+                let start = entry.at + entry.key as usize;
                 if let Some(slot) = bytes.get_mut(start..start + new.len()) {
                     slot.copy_from_slice(new);
                 }
             }
             existing => {
-                let (at, key_bytes) = (bytes.len(), key.len());
+                let at = bytes.len();
                 bytes.extend_from_slice(key);
                 bytes.extend_from_slice(new);
-                let entry = Entry { hash, at, key: key_bytes, value: length, capacity: new.len() };
+                let entry = Entry { hash, at, key: length(key), value, capacity: length(new) };
                 match existing {
                     Some(existing) => *existing = entry,
                     None => drop(entries.insert_unique(hash, entry, |entry| entry.hash)),
@@ -163,7 +174,7 @@ impl Memtable {
 
     /// The approximate memory use in bytes.
     pub(super) fn size(&self) -> usize {
-        self.bytes.len() + (self.index.data.len() + self.index.meta.len()) * size_of::<Entry>()
+        self.bytes.len() + (self.index.data.len() + self.index.meta.len()) * ENTRY_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -247,9 +258,18 @@ impl Frozen {
     }
 
     /// An empty table that reuses this one's memory, because writing to untouched pages is slow.
-    pub(super) fn recycle(self) -> Memtable {
+    ///
+    /// A `full` one keeps only what it has used. Otherwise a table would hold the bytes for large values as well as the
+    /// index for small ones.
+    pub(super) fn recycle(self, full: bool) -> Memtable {
+        let (bytes, data, meta) = (self.bytes.len(), self.index.data.len(), self.index.meta.len());
         let mut table = Memtable { bytes: self.bytes, index: self.index };
         table.clear();
+        if full {
+            table.bytes.shrink_to(bytes + bytes / 8);
+            table.index.data.shrink_to(data, |entry| entry.hash);
+            table.index.meta.shrink_to(meta, |entry| entry.hash);
+        }
         table
     }
 }
@@ -265,6 +285,23 @@ mod tests {
     fn any_changes() -> impl Strategy<Value = Vec<Change>> {
         let value = proptest::option::of(proptest::collection::vec(any::<u8>(), 0..9));
         proptest::collection::vec((any::<bool>(), 0..12_u8, value), 0..60)
+    }
+
+    #[test]
+    fn a_recycled_table_keeps_only_the_memory_of_its_last_use() {
+        let fill = |mut table: Memtable, value: &[u8]| {
+            for key in 0_u32.. {
+                table.set(Family::Data, &key.to_be_bytes(), Some(value));
+                if table.size() >= 1 << 20 {
+                    break;
+                }
+            }
+            table.freeze().recycle(true)
+        };
+        let small = fill(fill(Memtable::default(), &[0; 4000]), b"");
+        assert!(small.bytes.capacity() < 1 << 16 && small.index.data.capacity() > 10_000);
+        let large = fill(small, &[0; 4000]);
+        assert!(large.bytes.capacity() > 1 << 19 && large.index.data.capacity() < 1000);
     }
 
     proptest! {
@@ -302,7 +339,7 @@ mod tests {
             let range = (Family::Data, [3])..(Family::Data, [7]);
             let expected = model.range(range).map(|((_, key), _)| key.to_vec());
             prop_assert!(some.eq(expected));
-            let table = table.recycle();
+            let table = table.recycle(false);
             prop_assert!(table.is_empty() && table.get(Family::Data, &[3]).is_none());
             prop_assert_eq!(table.size(), 0);
         }
