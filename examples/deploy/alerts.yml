@@ -202,3 +202,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejected its new TLS files"
           description: A new certificate or revocation may not be in force. Fix the file that its log names before the node next restarts.
+
+      - alert: DistkvTaskRestarted
+        expr: increase(distkv_task_restarts_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} restarted a background task or its storage"
+          description: Its log has the cause. Repair a failing disk or raise the limit of open files; report a panic.

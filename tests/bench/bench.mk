@@ -126,6 +126,9 @@ bench-sqlite: build ### compare synced puts from one Python thread with SQLite's
 bench-local: build ### measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
 	.venv/bin/python tests/bench/local_store.py
 
+bench-memory: build ### measure how much a process grows with an embedded node, at a memory_limit of 128 MiB and at the default of a 256 MiB container (2 minutes)
+	$(ON_DISK) for limit in 128 64; do .venv/bin/python tests/bench/embedded_memory.py --limit $$limit; done
+
 bench-local-reads: $(BINARY) ### compare three embedded nodes with and without local_reads, and etcd (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --local-reads --keys 10000 --seconds 2 --warm-up 0.5 --runs 3
 

@@ -48,7 +48,7 @@ impl Store {
             return Op::ready(self.node().map_or(Ok(()), Node::close));
         }
         let parts = self.0.clone();
-        Op::on_thread("distkv-close", move || {
+        Op::on_thread_or_here("distkv-close", move || {
             let _closing = parts.closing.lock();
             parts.client.close();
             let result = parts.node.as_ref().map_or(Ok(()), Node::close);

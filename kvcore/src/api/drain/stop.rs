@@ -72,7 +72,7 @@ pub fn drain_for_stop() -> Op<()> {
     if !has_ephemeral_nodes() {
         return Op::ready(Ok(()));
     }
-    Op::on_thread("distkv-drain", move || {
+    Op::on_thread_or_here("distkv-drain", move || {
         let stop = |drainer| Stop { drainer, wanted: Instant::now(), wait: None };
         let mut stops = Vec::from_iter(open().into_iter().map(stop));
         let mut result = Ok(());

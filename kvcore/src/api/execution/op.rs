@@ -1,5 +1,7 @@
 //! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
 
+mod threads;
+
 use std::any::Any;
 use std::cell::Cell;
 use std::future::Future;
@@ -16,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use crate::types::os::{as_process, block_signals, no_thread};
+use crate::types::os::as_process;
 use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
@@ -110,49 +112,6 @@ impl<T: Send + 'static> Op<T> {
             }),
         );
         Op::new(shared, Work::Task(task))
-    }
-
-    /// Runs `work` on a runtime, then passes its result to `finalize` on a new thread, which may block and completes
-    /// the operation. Cancellation aborts `work`, but `finalize` still runs.
-    pub(in crate::api) fn spawn_with_finalizer<U, F>(
-        runtime: &Handle,
-        work: F,
-        finalize: impl FnOnce(Result<U>) -> Result<T> + Send + 'static,
-    ) -> Op<T>
-    where
-        F: Future<Output = Result<U>> + Send + 'static,
-        U: Send + 'static,
-    {
-        let (task, waiter) = (runtime.spawn(work), runtime.clone());
-        let abort = task.abort_handle();
-        let mut op = Op::on_thread("distkv-settle", move || {
-            finalize(waiter.block_on(task).unwrap_or_else(|error| {
-                Err(if error.is_panic() { panicked() } else { cancelled() })
-            }))
-        });
-        if op.is_ready() {
-            // Either the task has ended, or the thread did not start.
-            abort.abort();
-        }
-        op.work = Work::Task(abort);
-        op
-    }
-
-    /// Runs blocking work on a new thread. It cannot be cancelled.
-    pub(in crate::api) fn on_thread(
-        name: &str,
-        work: impl FnOnce() -> Result<T> + Send + 'static,
-    ) -> Op<T> {
-        let shared = Shared::pending(None);
-        let completer = Completer { shared: shared.clone() };
-        let run = move || {
-            block_signals();
-            completer.complete(work());
-        };
-        match std::thread::Builder::new().name(name.into()).spawn(run) {
-            Ok(_) => Op::new(shared, Work::Done),
-            Err(error) => Op::ready(Err(no_thread(error))),
-        }
     }
 
     /// An operation that is part of a batch and has no task. It completes when the [`Completer`] is used or dropped.

@@ -51,14 +51,15 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(in crate::rpc) struct Transport {
     pub(in crate::rpc) security: Security,
+    pub(in crate::rpc) restarts: Restarts,
     pub(in crate::rpc) accepted: Registry,
     /// Each connection without TLS holds a clone.
     plaintext: Arc<()>,
 }
 
 impl Transport {
-    pub(in crate::rpc) fn new(security: Security) -> Transport {
-        Transport { security, ..Transport::default() }
+    pub(in crate::rpc) fn new(security: Security, restarts: Restarts) -> Transport {
+        Transport { security, restarts, ..Transport::default() }
     }
 
     /// All open connections, and those without TLS.
@@ -81,7 +82,8 @@ pub(super) struct Acceptor {
 
 impl Acceptor {
     /// Accepts connections until it is stopped, then waits for them to end.
-    pub(super) async fn run(self: Arc<Self>, listener: TcpListener, restarts: Restarts) {
+    pub(super) async fn run(self: Arc<Self>, listener: TcpListener) {
+        let restarts = self.transport.restarts.clone();
         let state = (self, Some((NotInherited::new(&listener), listener)), JoinSet::new());
         let accepting = restarts.supervise("listener", state, |(this, listening, tasks)| {
             Box::pin(async {

@@ -34,7 +34,6 @@ use crate::rpc::message::coordination_server::CoordinationServer;
 use crate::rpc::message::kv_server::KvServer;
 use crate::rpc::message::queues_server::QueuesServer;
 use crate::rpc::message::{DESCRIPTORS, peer_server};
-use crate::tasks::Restarts;
 use crate::types::{Error, Result, limits};
 
 /// Concurrent calls per connection. A link or a watch counts as one for its lifetime.
@@ -59,7 +58,6 @@ pub(in crate::rpc) async fn serve(
     accept: Accept,
     gateway: Option<Arc<dyn Gateway>>,
     stop: watch::Receiver<bool>,
-    restarts: Restarts,
 ) {
     let mut routes = Routes::new(PeerService { accept });
     let (mut reporting, mut budget) = (None, None);
@@ -112,8 +110,8 @@ pub(in crate::rpc) async fn serve(
         .max_frame_size(HTTP_FRAME)
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(MAX_HEADER_BYTES);
-    let accepting = Arc::new(Acceptor { transport, handler, http, admission_control, stop })
-        .run(listener, restarts);
+    let accepting =
+        Arc::new(Acceptor { transport, handler, http, admission_control, stop }).run(listener);
     match reporting {
         None => accepting.await,
         Some(reporting) => {

@@ -88,7 +88,6 @@ pub(super) struct Inner {
     linked: watch::Sender<BTreeSet<NodeId>>,
     stop: watch::Sender<bool>,
     tasks: Mutex<Option<JoinSet<()>>>,
-    restarts: Restarts,
 }
 
 impl Pool {
@@ -141,14 +140,13 @@ impl Pool {
             queue_bytes: limits.inflight_bytes.min(QUEUE_BYTES),
             window: grpc::window(limits.inflight_bytes),
             resolver: grpc::Resolver::default(),
-            transport: Arc::new(grpc::Transport::new(security)),
+            transport: Arc::new(grpc::Transport::new(security, restarts)),
             budgets: Budgets::new(limits.inflight_bytes),
             runtime: Handle::try_current().ok(),
             slots: Mutex::new(Slots::default()),
             linked: watch::Sender::new(BTreeSet::new()),
             stop: watch::Sender::new(false),
             tasks: Mutex::new(Some(JoinSet::new())),
-            restarts,
         }));
         if let Some(tls) = pool.security().tls.clone() {
             let watch =
@@ -161,7 +159,7 @@ impl Pool {
 
     /// Supervises the tasks of this node or client.
     pub(crate) fn restarts(&self) -> &Restarts {
-        &self.0.restarts
+        &self.0.transport.restarts
     }
 
     /// The security settings.
@@ -295,7 +293,6 @@ impl Pool {
             Arc::new(accept),
             gateway,
             self.0.stop.subscribe(),
-            self.0.restarts.clone(),
         ))
     }
 
