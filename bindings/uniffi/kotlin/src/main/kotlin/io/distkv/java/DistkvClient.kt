@@ -36,7 +36,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     /** The timeout of calls that set none. */
     public val timeout: Duration get() = client.timeout.toJavaDuration()
 
-    /** Streams the keys with a prefix in byte order, and fetches pages on demand. Close the stream if you stop early. */
+    /** Streams the keys with a prefix in byte order, and fetches pages on demand. Closing the stream is optional. */
     @JvmOverloads
     public fun scan(prefix: ByteArray, options: ScanOptions = ScanOptions()): Stream<Item> =
         Scan(client, prefix, options).stream()

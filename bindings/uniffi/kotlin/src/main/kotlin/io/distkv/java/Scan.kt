@@ -3,24 +3,71 @@ package io.distkv.java
 import io.distkv.Client
 import io.distkv.DistkvException
 import io.distkv.Item
+import io.distkv.ffi.ScanHandle
 import io.distkv.milliseconds
 import io.distkv.native
 import io.distkv.unlessCancelled
+import java.lang.ref.WeakReference
 import java.util.function.Consumer
 import java.util.stream.Stream
 import kotlin.streams.asStream
 import io.distkv.ffi.ScanOptions as NativeScanOptions
 
-/** One scan, read page by page. It refers to [client] so that the client's node is not garbage collected. */
+/**
+ * One scan, read page by page. It refers to [client] so that the client's node is not garbage collected.
+ *
+ * Nothing tells a stream that `findFirst` has finished with it, and the garbage collector does not see the native buffers. So only
+ * the [MAX_IDLE] scans that were read last keep their handles between pages. Any other opens a new one after its last key.
+ */
 internal class Scan(private val client: Client, prefix: ByteArray, options: ScanOptions) : AutoCloseable {
-    private val handle = with(options.values) {
-        val range = NativeScanOptions(prefix, start, end, reverse, keysOnly, limit, timeout?.milliseconds(), consistency, prefer)
-        native { client.handle.scan(range) }
+    /** What has not been read yet. */
+    private var range = with(options.values) {
+        NativeScanOptions(prefix.clone(), start, end, reverse, keysOnly, limit, timeout?.milliseconds(), consistency, prefer)
+    }
+    private val reference = WeakReference(this)
+
+    // Guarded by `idle`.
+    private var idleHandle: ScanHandle? = null
+    private var closed = false
+
+    /** Whether it keeps native buffers until its next page. */
+    val hasHandle: Boolean get() = synchronized(idle) { idleHandle != null }
+
+    init {
+        // Invalid options fail here.
+        keep(open())
+    }
+
+    private fun open(): ScanHandle = native { client.handle.scan(range) }
+
+    private fun take(): ScanHandle? = synchronized(idle) {
+        idle.remove(reference)
+        idleHandle.also { idleHandle = null }
+    }
+
+    private fun keep(handle: ScanHandle) {
+        val surplus = synchronized(idle) {
+            if (closed) return@synchronized handle
+            idleHandle = handle
+            idle.addLast(reference)
+            if (idle.size > MAX_IDLE) idle.removeFirst().get()?.take() else null
+        }
+        surplus?.destroy()
     }
 
     /** Returns `null` at the end. */
-    private suspend fun nextPage(): List<Item>? =
-        unlessCancelled { handle.next() }.map { Item(it.key, it.value, it.revision) }.ifEmpty { null }
+    private suspend fun nextPage(): List<Item>? {
+        val handle = take() ?: open()
+        try {
+            val page = unlessCancelled { handle.next() }
+            val last = page.lastOrNull()?.key ?: return null
+            val limit = range.limit?.minus(page.size)
+            range = (if (range.reverse) range.copy(end = last.clone()) else range.copy(start = last + 0)).copy(limit = limit)
+            return page.map { Item(it.key, it.value, it.revision) }
+        } finally {
+            keep(handle)
+        }
+    }
 
     fun stream(): Stream<Item> {
         var failure: Throwable? = null
@@ -49,5 +96,15 @@ internal class Scan(private val client: Client, prefix: ByteArray, options: Scan
         }
     }
 
-    override fun close(): Unit = handle.destroy()
+    override fun close() {
+        synchronized(idle) { closed = true }
+        take()?.destroy()
+    }
+
+    companion object {
+        const val MAX_IDLE = 16
+
+        /** Oldest first. The references are weak, so that garbage collection frees these handles too. */
+        private val idle = ArrayDeque<WeakReference<Scan>>()
+    }
 }
