@@ -4,11 +4,8 @@ import com.sun.jna.Native
 import com.sun.jna.Pointer
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.UniffiRustFutureContinuationCallback
-import io.distkv.ffi.uniffiContinuationHandleMap
-import io.distkv.ffi.uniffiRustFutureContinuationCallbackImpl
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
-import kotlinx.coroutines.suspendCancellableCoroutine
 import java.lang.ref.Reference
 
 /**
@@ -28,12 +25,7 @@ internal class Direct(private val client: ClientHandle) {
         Reference.reachabilityFence(client)
         try {
             if (answer[0] == UNDER_WAY) {
-                awaited {
-                    suspendCancellableCoroutine { continuation ->
-                        val waiting = uniffiContinuationHandleMap.insert(continuation)
-                        Functions.distkv_direct_wait(get, uniffiRustFutureContinuationCallbackImpl, waiting)
-                    }
-                }
+                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(get, callback, data) } }
                 Functions.distkv_direct_answer(get, answer)
             }
             val (code, revision, how, start, length) = answer

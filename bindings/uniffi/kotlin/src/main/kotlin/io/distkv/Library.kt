@@ -5,7 +5,6 @@ import com.sun.jna.Native
 import io.distkv.ffi.CallException
 import io.distkv.ffi.InternalException
 import io.distkv.ffi.uniffiEnsureInitialized
-import io.distkv.ffi.uniffiRustFutureContinuationCallbackImpl
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.withContext
@@ -32,7 +31,7 @@ internal object Library {
             io.distkv.ffi.blockOnlySigpipe()
             // A thread of the library that calls back stays known to the JVM until it ends: to make it known each time takes
             // longer than most calls.
-            Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false, "distkv"))
+            Native.setCallbackThreadInitializer(Waiter.Callback, CallbackThreadInitializer(true, false, "distkv"))
         } catch (failed: LinkageError) {
             throw unusable(failed.cause ?: failed)
         } catch (differs: RuntimeException) {

@@ -2,7 +2,7 @@ package io.distkv
 
 import kotlinx.coroutines.asCoroutineDispatcher
 import java.util.concurrent.BlockingQueue
-import java.util.concurrent.LinkedBlockingQueue
+import java.util.concurrent.LinkedTransferQueue
 import java.util.concurrent.SynchronousQueue
 import java.util.concurrent.ThreadPoolExecutor
 import java.util.concurrent.TimeUnit
@@ -18,14 +18,15 @@ internal object Threads {
      */
     val callbacks = pool("distkv-callback", 0, Int.MAX_VALUE, SynchronousQueue())
 
-    /** Its queue holds at most one task per call in flight. */
-    private val calls = pool("distkv-call", cores, cores, LinkedBlockingQueue())
+    /** Its queue holds at most one task per call in flight. A queue with locks may wake no thread if the heap is full. */
+    private val calls = pool("distkv-call", cores, cores, LinkedTransferQueue())
 
     /** For the library's own coroutines. */
     val dispatcher = calls.asCoroutineDispatcher()
 
     fun keepIdle(keep: Boolean) {
         for (pool in listOf(callbacks, calls)) pool.setKeepAliveTime(if (keep) IDLE_MS else 1, TimeUnit.MILLISECONDS)
+        Handoff.keepIdle(keep)
     }
 
     /** A daemon thread that does not keep the inheritable thread locals of whichever request starts it. */

@@ -2,7 +2,6 @@ package io.distkv.java
 
 import io.distkv.Event
 import io.distkv.Watch
-import kotlinx.coroutines.withTimeoutOrNull
 import java.time.Duration
 import java.util.concurrent.CompletableFuture
 import kotlin.time.toKotlinDuration
@@ -21,12 +20,7 @@ public class DistkvWatch internal constructor(private val watch: Watch) :
     public fun next(): Event = blocking { watch.next() }
 
     /** Like [next], but returns `null` after [maxWait]. If that is zero or negative, it does not wait. */
-    public fun poll(maxWait: Duration): Event? = blocking {
-        // The timeout may discard the block's result, so the event is kept outside.
-        var event = watch.poll()
-        if (event == null) withTimeoutOrNull(maxWait.toKotlinDuration()) { event = watch.next() }
-        event
-    }
+    public fun poll(maxWait: Duration): Event? = blockingOrNull(maxWait.toKotlinDuration()) { watch.next() }
 
     /** [next] as a future. */
     public fun nextAsync(): CompletableFuture<Event> = EventFuture(watch).start()

@@ -15,6 +15,7 @@ import org.junit.jupiter.api.io.TempDir;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -41,7 +42,8 @@ class CancellationTest extends NodeFixture {
                         });
         Thread thread = new Thread(task);
         thread.start();
-        eventually(() -> thread.getState() == Thread.State.WAITING || task.isDone());
+        var parked = List.of(Thread.State.WAITING, Thread.State.TIMED_WAITING);
+        eventually(() -> parked.contains(thread.getState()) || task.isDone());
         thread.interrupt();
         assertTrue(task.get(), "the interrupt status was lost");
     }
