@@ -75,6 +75,11 @@ internal abstract class Handoff : Runnable {
         private fun retry() {
             while (true) {
                 try {
+                    JnaCleaner.restartIfDead()
+                } catch (_: Throwable) {
+                    // It continues in the next round, and must not delay the calls.
+                }
+                try {
                     // An interrupt status would end every wait at once.
                     Thread.interrupted()
                     LockSupport.parkNanos(INTERVAL_NS)

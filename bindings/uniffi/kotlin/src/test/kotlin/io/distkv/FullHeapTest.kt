@@ -15,6 +15,7 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertFalse
+import org.junit.jupiter.api.Assertions.assertNotSame
 import org.junit.jupiter.api.Assertions.assertSame
 import org.junit.jupiter.api.Assertions.assertThrows
 import org.junit.jupiter.api.Assertions.assertTrue
@@ -121,6 +122,19 @@ class FullHeapTest {
         assertEquals(2, polls)
         call.cancel()
         while (!call.isCompleted) tasks.take().run()
+    }
+
+    @Test
+    fun `the cleaner thread of JNA is replaced if it dies`(): Unit = runBlocking {
+        fun cleaner() = Thread.getAllStackTraces().keys.find { it.name == "JNA Cleaner" }
+        Node.start(partitions = 1).use { node ->
+            val db = node.client()
+            // An interrupt ends it in the same way as an error.
+            val first = cleaner()!!.apply { interrupt() }
+            first.join()
+            while (cleaner() == null) db.put("key", "value")
+            assertNotSame(first, cleaner())
+        }
     }
 
     @Test
