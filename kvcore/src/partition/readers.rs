@@ -8,15 +8,18 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::rpc::waits::Wait;
-use crate::tasks::spawn_blocking;
+use crate::tasks::BlockingPool;
 use crate::types::{Error, Result};
 
 /// Threads for long reads, which are mostly bound by the CPU.
 const THREADS: usize = 2;
 /// Threads for point reads, which mostly wait for the disk.
 const POINT_THREADS: usize = 16;
+/// After this many reads, a worker gives its thread to other work that waits for one.
+const TURN: usize = 32;
 
-/// The pools of a node. Each kind of read has its own, so that none starves another.
+/// The pools of a node. Each kind of read has its own, so that none starves another. Create them on a thread of the
+/// node: a read may be polled on one of the host's.
 #[derive(Clone)]
 pub struct ReadPools {
     /// For pages of scans.
@@ -48,6 +51,7 @@ struct Queue {
     waiting: VecDeque<Weak<QueuedRead>>,
     threads: usize,
     limit: usize,
+    pool: BlockingPool,
 }
 
 /// A queued read. The caller owns it so that cancellation frees it: it may hold much memory and stay queued for long.
@@ -68,7 +72,8 @@ impl Queue {
 
 impl Readers {
     fn new(limit: usize) -> Readers {
-        Readers(Arc::new(Mutex::new(Queue { limit, ..Queue::default() })))
+        let queue = Queue { limit, pool: BlockingPool::current(), ..Queue::default() };
+        Readers(Arc::new(Mutex::new(queue)))
     }
 
     /// Runs a blocking read on the pool. Call it inside the runtime.
@@ -87,22 +92,28 @@ impl Readers {
             queue.push(Arc::downgrade(&waiting));
             let idle = queue.threads < queue.limit;
             queue.threads += usize::from(idle);
-            idle
+            idle.then(|| queue.pool.clone())
         };
-        if idle {
-            let readers = self.clone();
-            // The worker exits when the queue is empty.
-            drop(spawn_blocking(move || readers.work()));
+        if let Some(pool) = idle {
+            self.start_worker(&pool);
         }
         let _waiting = Wait::Disk.begin();
         receiver.await.unwrap_or_else(|_| Err(Error::internal("a read was interrupted")))
     }
 
+    fn start_worker(&self, pool: &BlockingPool) {
+        let (readers, own) = (self.clone(), pool.clone());
+        pool.submit(Box::new(move || readers.work(&own)));
+    }
+
     /// Drains the queue. Waking a thread per read would cost as much as a small read.
-    fn work(&self) {
-        while let Some(read) = self.next() {
+    fn work(&self, pool: &BlockingPool) {
+        for (done, read) in (1_usize..).zip(std::iter::from_fn(|| self.next())) {
             // A panic drops the sender, so the caller gets an error.
             drop(catch_unwind(AssertUnwindSafe(read)));
+            if done.is_multiple_of(TURN) && pool.has_waiting() {
+                return self.start_worker(pool);
+            }
         }
     }
 

@@ -70,3 +70,30 @@ async fn cancelled_reads_do_not_run() {
     }
     assert_eq!(wanted.await.unwrap(), 0, "the cancelled read did not run");
 }
+
+#[test]
+fn reads_from_another_thread_share_the_only_thread_of_their_pool() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let (runtime, pool) =
+        (builder.max_blocking_threads(1).build().unwrap(), BlockingPool::default());
+    pool.reserve_thread(runtime.handle());
+    pool.set_current();
+    let (readers, done) = (Readers::new(1), Arc::new(AtomicUsize::new(0)));
+    let ((release, released), (report, reported)) = (mpsc::channel::<()>(), mpsc::channel());
+    let mut first = Box::pin(readers.read(move || Ok(released.recv().is_err())));
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert!(first.as_mut().now_or_never().is_none()));
+    });
+    let count = |_| {
+        let done = done.clone();
+        let mut read = Box::pin(readers.read(move || Ok(done.fetch_add(1, Ordering::SeqCst))));
+        assert!(read.as_mut().now_or_never().is_none());
+        read
+    };
+    let (reads, seen) = (Vec::from_iter((0..10 * TURN).map(count)), done.clone());
+    pool.submit(Box::new(move || report.send(seen.load(Ordering::SeqCst)).unwrap()));
+    drop(release);
+    assert_eq!(reported.recv().unwrap(), TURN - 1);
+    assert!(runtime.block_on(join_all(reads)).iter().all(Result::is_ok));
+    pool.close();
+}

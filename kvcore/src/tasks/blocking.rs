@@ -18,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::types::Condvar;
+use crate::types::os::check_threads;
 
 /// How long a request for a thread may go unmet before it is repeated. tokio does not retry a failed start.
 const RETRY: Duration = Duration::from_millis(500);
@@ -37,6 +38,8 @@ pub(crate) struct BlockingPool(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     wake: Condvar,
+    /// Locked by the work of [`spawn_long`] that may have a reserved thread.
+    long: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -47,7 +50,8 @@ struct State {
     /// Further threads that were requested and have not started.
     requested: usize,
     last_request: Option<Instant>,
-    closed: bool,
+    /// `None` once the pool is closed.
+    runtime: Option<Handle>,
 }
 
 impl BlockingPool {
@@ -56,23 +60,36 @@ impl BlockingPool {
         CURRENT.set(Some(self.clone()));
     }
 
+    /// The pool of the calling thread. On a thread of the host's, that is one without threads.
+    pub(crate) fn current() -> BlockingPool {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten().unwrap_or_default()
+    }
+
     /// Occupies a blocking thread of the runtime until [`close`](BlockingPool::close). Panics as tokio does.
     pub(crate) fn reserve_thread(&self, runtime: &Handle) {
         let shared = self.0.clone();
+        shared.state.lock().runtime = Some(runtime.clone());
         drop(runtime.spawn_blocking(move || shared.run_reserved()));
     }
 
     /// Ends the reserved threads once the queue is empty.
     pub(crate) fn close(&self) {
-        self.0.state.lock().closed = true;
+        self.0.state.lock().runtime = None;
         self.0.wake.notify_all();
     }
 
-    /// Returns the work if the pool is closed.
-    fn push(&self, work: Work) -> Option<Work> {
+    /// Whether work is waiting for a thread.
+    pub(crate) fn has_waiting(&self) -> bool {
+        let state = self.0.state.lock();
+        state.queue.len() > state.idle
+    }
+
+    /// Starts `work`. A pool without threads leaves it to the runtime that the caller is in.
+    pub(crate) fn submit(&self, work: Work) {
         let mut state = self.0.state.lock();
-        if state.closed {
-            return Some(work);
+        if state.runtime.is_none() {
+            drop(state);
+            return drop(tokio::task::spawn_blocking(work));
         }
         state.queue.push_back(work);
         let waiting = state.queue.len();
@@ -83,11 +100,10 @@ impl BlockingPool {
             || state.last_request.is_none_or(|at| at.elapsed() >= RETRY)
         {
             (state.requested, state.last_request) = (state.requested + 1, Some(Instant::now()));
+            let (runtime, shared) = (state.runtime.clone(), self.0.clone());
             drop(state);
-            let shared = self.0.clone();
-            drop(tokio::task::spawn_blocking(move || shared.run_requested()));
+            drop(runtime.map(|it| it.spawn_blocking(move || shared.run_requested())));
         }
-        None
     }
 }
 
@@ -99,7 +115,7 @@ impl Shared {
                 drop(state);
                 run(work);
                 state = self.state.lock();
-            } else if state.closed {
+            } else if state.runtime.is_none() {
                 return;
             } else {
                 state.idle += 1;
@@ -129,19 +145,35 @@ fn run(work: Work) {
 pub(crate) fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Blocking<T> {
-    let (sender, receiver) = oneshot::channel();
-    submit(Box::new(move || drop(sender.send(work()))));
-    Blocking(receiver)
+    let (work, result) = with_result(work);
+    BlockingPool::current().submit(work);
+    result
 }
 
-fn submit(work: Work) {
-    let rest = match CURRENT.try_with(|current| current.borrow().clone()).ok().flatten() {
-        Some(pool) => pool.push(work),
-        None => Some(work),
-    };
-    if let Some(work) = rest {
-        drop(tokio::task::spawn_blocking(work));
+/// As [`spawn_blocking`], for work that waits for other blocking work. Only one at a time can have a reserved thread.
+///
+/// # Errors
+/// `Overloaded` if another is running and no thread can start.
+pub(crate) fn spawn_long<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> crate::types::Result<Blocking<T>> {
+    if let Ok(only) = BlockingPool::current().0.long.clone().try_lock_owned() {
+        return Ok(spawn_blocking(move || {
+            let _only = only;
+            work()
+        }));
     }
+    check_threads(1)?;
+    let (work, result) = with_result(work);
+    drop(tokio::task::spawn_blocking(work));
+    Ok(result)
+}
+
+fn with_result<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> (Work, Blocking<T>) {
+    let (sender, receiver) = oneshot::channel();
+    (Box::new(move || drop(sender.send(work()))), Blocking(receiver))
 }
 
 /// The result of [`spawn_blocking`].

@@ -6,5 +6,5 @@
 mod blocking;
 mod restarts;
 
-pub(crate) use blocking::{BlockingPool, Interrupted, spawn_blocking};
+pub(crate) use blocking::{BlockingPool, Interrupted, spawn_blocking, spawn_long};
 pub(crate) use restarts::Restarts;

@@ -65,7 +65,7 @@ impl Runtime {
             })
             .enable_all();
         let failed =
-            || Error::internal("cannot start the runtime's threads").with("threads", threads);
+            || Error::new(Kind::Overloaded, "cannot start the runtime").with("threads", threads);
         let start = || {
             let inner = builder.build().map_err(|error| failed().because(error))?;
             let handle = inner.handle().clone();

@@ -17,7 +17,7 @@ use crate::client::operations::Client;
 use crate::client::retry;
 use crate::client::routing::mode::RoutingMode;
 use crate::rpc::message::{self, BackupReply, backup::Step};
-use crate::tasks::spawn_blocking;
+use crate::tasks::spawn_long;
 use crate::types::os::Owner;
 use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, Kind, NodeId, Result};
@@ -64,9 +64,8 @@ impl Client {
     ) -> Result<BackupInfo> {
         let restarts = if matches!(destination, Destination::File(_)) { RESTARTS } else { 0 };
         let ((output, queue), (opened, is_open)) = (mpsc::channel(1), oneshot::channel());
-        let writing = spawn_blocking(move || {
-            owner.run(|| write(destination, opened, queue, options.progress))
-        });
+        let writing =
+            spawn_long(move || owner.run(|| write(destination, opened, queue, options.progress)))?;
         let copied = match is_open.await {
             Ok(()) => self.copy_with_restarts(&output, restarts, options.rate, timeout).await,
             Err(_) => Ok(()),

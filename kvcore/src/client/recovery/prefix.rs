@@ -16,7 +16,7 @@ use crate::backup::{OnProgress, Record};
 use crate::client::misuse::{Misuse, off_runtime};
 use crate::client::operations::Client;
 use crate::rpc::message::{RestorePrefix, operate::Action};
-use crate::tasks::spawn_blocking;
+use crate::tasks::spawn_long;
 use crate::types::expiry::Expiry;
 use crate::types::key_groups::{Colocation, QUEUES};
 use crate::types::os::warn_of_usage;
@@ -96,7 +96,7 @@ impl Client {
         // The thread stops when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(1);
         let (sender, report) = (chunks.clone(), progress.clone());
-        let verified = joined(spawn_blocking(move || verify(&path, &sender, report)).await)?;
+        let verified = joined(spawn_long(move || verify(&path, &sender, report))?.await)?;
         let mut enclosing = None;
         for rule in verified.header.rules.all() {
             if *rule == Colocation::QUEUES {
@@ -113,8 +113,7 @@ impl Client {
             && verified.header.rules.contains(&Colocation::QUEUES);
         let queue_prefix = is_queue.then(|| prefix.clone());
         let is_glob = Misuse::is_glob(&prefix);
-        let reading =
-            spawn_blocking(move || select(verified, &prefix, is_queue, &chunks, progress));
+        let reading = spawn_long(move || select(verified, &prefix, is_queue, &chunks, progress))?;
         let mut counts = RestoredPrefix::default();
         while let Some(chunk) = queue.recv().await {
             if let Some(rule) = enclosing.take() {

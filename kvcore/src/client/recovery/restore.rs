@@ -19,7 +19,7 @@ use crate::backup::{
 };
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed, restore::Step};
-use crate::tasks::{Interrupted, spawn_blocking};
+use crate::tasks::{Interrupted, spawn_long};
 use crate::types::os::as_process;
 use crate::types::{Error, Freshness, Kind, PartitionId, Result};
 
@@ -83,10 +83,10 @@ impl Client {
         // The threads stop when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(CONCURRENCY);
         let (sender, thread_options) = (chunks.clone(), options.clone());
-        let verifying = spawn_blocking(move || {
+        let verifying = spawn_long(move || {
             let verified = verify(&path, &sender, thread_options.progress.clone())?;
             Ok((verified.header.restored_access(&thread_options), verified))
-        });
+        })?;
         let (access, verified) = joined(verifying.await)?;
         let (id, info) = (verified.id, verified.info.clone());
         verified.header.check_partitions(partitions)?;
@@ -104,7 +104,7 @@ impl Client {
             if open == partitions {
                 self.step_all_partitions(partitions, id, Step::Begin(revision), timeout).await?;
                 let reading =
-                    spawn_blocking(move || split(verified, partitions, &chunks, options.progress));
+                    spawn_long(move || split(verified, partitions, &chunks, options.progress))?;
                 let mut sent = FuturesUnordered::new();
                 while let Some((partition, records)) = queue.recv().await {
                     sent.push(self.step(partition, id, Step::Records(records.into()), timeout));

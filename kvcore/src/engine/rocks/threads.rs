@@ -67,7 +67,7 @@ impl InUse {
         }
         // RocksDB aborts the process if it cannot start its pools, or the timer that its open databases share.
         if pools.databases == 0 {
-            let started = pools.threads != Threads::NotStarted;
+            let started = pools.threads == Threads::Running;
             check_threads(if started { 1 } else { background_jobs as usize + 1 })?;
         }
         pools.databases += 1;
@@ -131,8 +131,8 @@ pub(crate) fn after_fork(in_child: bool) {
     let Some(mut fork) = FORK.take().map(ManuallyDrop::into_inner) else { return };
     match (fork.stopped, in_child) {
         // A Rust program may have databases of its own that share the pools.
-        (Some(sizes), false) => resize(sizes),
-        (Some(_), true) => fork.pools.threads = Threads::NotStarted,
+        (Some(sizes), false) if restart(sizes) => {}
+        (Some(_), _) => fork.pools.threads = Threads::NotStarted,
         (None, true) if fork.pools.threads != Threads::NotStarted => {
             fork.pools.threads = Threads::Lost;
         }
@@ -150,7 +150,7 @@ fn stop(pools: &mut Pools) -> Option<[usize; 2]> {
         || !list().is_some_and(|left| left.iter().all(Vec::is_empty))
     {
         if Instant::now() > deadline {
-            resize(sizes);
+            restart(sizes);
             pools.threads = Threads::Busy;
             return None;
         }
@@ -171,6 +171,11 @@ fn list() -> Option<[Vec<PathBuf>; 2]> {
         }
     }
     Some([low, high])
+}
+
+/// Starts stopped threads again, and returns whether it could. Otherwise the next open does.
+fn restart(sizes: [usize; 2]) -> bool {
+    check_threads(sizes.iter().sum()).map(|()| resize(sizes)).is_ok()
 }
 
 fn resize(sizes: [usize; 2]) {

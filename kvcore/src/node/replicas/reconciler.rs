@@ -37,7 +37,7 @@ pub(crate) async fn run(
     // Clean up leftovers of the previous run immediately.
     let (mut cleared, mut next_cleanup) = (false, Instant::now());
     let (mut error_log, mut next_request) = (ErrorLog::default(), Instant::now());
-    let mut departure = departed.subscribe();
+    let (mut failure_log, mut departure) = (ErrorLog::default(), departed.subscribe());
     loop {
         if departure.borrow_and_update().is_some() {
             host.stop().await;
@@ -48,7 +48,7 @@ pub(crate) async fn run(
         let mut first_error = None;
         backups.expire();
         if let Some(failure) = disk.storage.failure() {
-            error_log.report(&failure, "disk failure; reopening storage");
+            failure_log.report(&failure, "disk failure; reopening storage");
             host.stop().await;
             cluster.metadata.stop().await;
             backups.clear();
@@ -97,6 +97,10 @@ pub(crate) async fn run(
             Some(error) => {
                 error_log.report(&error, "cannot start all replicas on this node; will retry");
                 tokio::time::sleep(PAUSE).await;
+            }
+            None if failure_log.last.is_some() => {
+                error_log = ErrorLog::default();
+                failure_log.clear();
             }
             None => error_log.clear(),
         }

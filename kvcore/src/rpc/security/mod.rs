@@ -97,7 +97,7 @@ impl Security {
                 Ok(Principal::Trusted)
             }
             _ if self.same_user_only
-                && !os_user::is_same(self.lookup.clone(), local, peer).await =>
+                && !os_user::is_same(self.lookup.clone(), local, peer).await? =>
             {
                 let message = if cfg!(target_vendor = "apple") {
                     "this store cannot identify the OS user of a connection; open it as a shared store and connect to its directory, or open it with `listen`"
@@ -189,8 +189,15 @@ impl Security {
             return Ok(());
         };
         match os_user::is_same(self.lookup.clone(), local, peer).await {
-            true => Ok(()),
-            false => Err(Error::new(Kind::Unavailable, "another OS user listens at the address")),
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                Err(Error::new(Kind::Unavailable, "another OS user listens at the address"))
+            }
+            Err(error) => Err(Error::new(
+                Kind::Unavailable,
+                "cannot look up the OS user that listens at the address",
+            )
+            .because(error)),
         }
     }
 }

@@ -7,12 +7,12 @@ use std::thread;
 use std::time::Duration;
 
 use super::block_signals;
-use crate::types::{Error, Result};
+use crate::types::{Error, Kind, Result};
 
 /// Checks that `count` more threads can start, before a call to code that cannot report a failure to start one.
 ///
 /// # Errors
-/// `Internal`, with the remedy.
+/// `Overloaded`, with the remedy.
 pub(crate) fn check_threads(count: usize) -> Result<()> {
     // A thread that has ended may count against the limit for a moment longer.
     const MARGIN: usize = 2;
@@ -36,7 +36,7 @@ pub(crate) fn check_threads(count: usize) -> Result<()> {
 /// The error for a thread that did not start.
 pub(crate) fn no_thread(error: std::io::Error) -> Error {
     let message = "cannot start a thread; retry later, or raise the limit (`ulimit -u`, or the container's limit of tasks)";
-    Error::internal(message).because(error)
+    Error::new(Kind::Overloaded, message).because(error)
 }
 
 /// The soft limit on open files.
