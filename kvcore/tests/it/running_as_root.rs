@@ -1,6 +1,7 @@
 //! Root on the directories of a service's user. The tests need root, and are skipped otherwise.
 
 use std::fs::{self, Permissions};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +9,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use kvcore::api::{self, Bytes, Client, Kind, Node, NodeOptions, Result};
-use rustix::process::{DumpableBehavior, dumpable_behavior, geteuid};
+use rustix::process::{
+    DumpableBehavior, Resource, Rlimit, dumpable_behavior, geteuid, getrlimit, setrlimit,
+};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use tempfile::TempDir;
 
@@ -354,6 +357,40 @@ fn the_host_can_give_up_root_while_the_store_is_open() {
     let Some(machine) = Machine::new() else { return };
     run_in_child(&machine.home);
     assert_owned(&machine.home, SERVICE);
+}
+
+#[test]
+fn root_never_keeps_its_permissions_for_want_of_a_descriptor() {
+    if let Some(home) = directory_from_parent() {
+        let limit = getrlimit(Resource::Nofile);
+        let opened = (0..).find_map(|free| {
+            let lowest = fs::File::open("/").unwrap().as_raw_fd();
+            let current = Some(u64::try_from(lowest).unwrap() + free);
+            setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
+            let started = Node::start_with(options(&home.join("data"))).wait();
+            setrlimit(Resource::Nofile, limit).unwrap();
+            assert_owned(&home, SERVICE);
+            started.ok()
+        });
+        opened.unwrap().close().unwrap();
+        exit_without_close();
+    }
+    let Some(machine) = Machine::new() else { return };
+    run_in_child(&machine.home);
+}
+
+#[test]
+fn a_link_that_the_owner_cannot_follow_is_no_corruption() {
+    let Some(machine) = Machine::new() else { return };
+    visit(&machine.home).unwrap();
+    let (state, moved) = (machine.home.join("state"), machine.private.join("state"));
+    fs::rename(&state, &moved).unwrap();
+    link(&moved, &state);
+    let error = visit(&machine.home).unwrap_err();
+    assert!(
+        error.kind() == Kind::InvalidArgument && error.to_string().contains("chown"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ const UNSAFE: &[&str] = &[
     "kvcore/src/api/process/fork.rs",
     "kvcore/src/engine/rocks/owner.rs",
     "kvcore/src/types/os/apple.rs",
+    "kvcore/src/types/os/credentials.rs",
     "python/src/convert/buffer.rs",
     "python/src/runtime/process_exit.rs",
     "python/src/runtime/sigterm/action.rs",

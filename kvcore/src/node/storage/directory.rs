@@ -165,6 +165,16 @@ pub(crate) fn revocations_file(dir: &Path) -> Result<PathBuf> {
     Ok(resolve(dir).map_err(|error| unusable(error, dir))?.join(REVOCATIONS))
 }
 
+/// Fails if that is unknown, as without the permission to follow a link. Blocks.
+pub(super) fn is_directory(path: &Path) -> Result<bool> {
+    use std::io::ErrorKind::{NotADirectory, NotFound};
+    match fs::metadata(path) {
+        Ok(found) => Ok(found.is_dir()),
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
+        Err(error) => Err(unusable(error, path)),
+    }
+}
+
 pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
     let message = match error.kind() {
         std::io::ErrorKind::PermissionDenied if acting_user().is_some() => {
@@ -178,6 +188,7 @@ pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
     let error = Error::from(error);
     match error.kind() {
         Kind::StorageFull => error,
+        _ if error.is_out_of_descriptors() => error,
         _ => Error::invalid_argument(message).because(error),
     }
     .with("data_dir", path.display())

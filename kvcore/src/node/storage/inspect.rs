@@ -162,7 +162,7 @@ impl Inspection {
         let Some(membership) = identity.membership else { return Ok(None) };
         self.cluster = Some(membership.cluster.to_string());
         for part in [LOG, STATE] {
-            if !dir.join(part).is_dir() {
+            if !super::directory::is_directory(&dir.join(part))? {
                 let lost = Error::new(Kind::Corruption, "a required subdirectory is missing");
                 self.finding(&lost.with("missing", dir.join(part).display()));
             }

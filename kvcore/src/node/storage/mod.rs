@@ -169,7 +169,7 @@ impl Storage {
     pub(super) fn check(directory: &Directory) -> Result<()> {
         for part in [LOG, STATE] {
             let path = directory.path().join(part);
-            if !path.is_dir() {
+            if !directory::is_directory(&path)? {
                 return Err(Error::new(
                     Kind::Corruption,
                     "a required subdirectory is missing; delete the data directory to join as a new node",

@@ -46,7 +46,27 @@ mod calls {
         switched.then(|| User { uid: uid.as_raw(), gid: getegid().as_raw() })
     }
 
-    pub(super) fn switch(from: Option<User>, to: Option<User>) -> io::Result<()> {
+    pub(super) fn switch(to: Option<User>) -> io::Result<()> {
+        // libc repeats the host's change of ids in a signal handler, which would fail between two of these calls.
+        let mask = set_signal_mask(u64::MAX);
+        let result = change_ids(current(), to);
+        set_signal_mask(mask);
+        result
+    }
+
+    /// Returns the previous mask. Unlike libc's function, it also covers the signals that libc uses itself.
+    #[allow(unsafe_code)]
+    fn set_signal_mask(mask: u64) -> u64 {
+        let mut previous = 0_u64;
+        // SAFETY: Both pointers refer to sets of the given size, which is the kernel's.
+        unsafe {
+            let (new, old) = (&raw const mask, &raw mut previous);
+            libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, new, old, size_of::<u64>());
+        }
+        previous
+    }
+
+    fn change_ids(from: Option<User>, to: Option<User>) -> io::Result<()> {
         if from.is_none() && !geteuid().is_root() {
             // The host has given up root.
             return Ok(());
@@ -96,7 +116,7 @@ mod calls {
         None
     }
 
-    pub(super) fn switch(_: Option<User>, _: Option<User>) -> std::io::Result<()> {
+    pub(super) fn switch(_: Option<User>) -> std::io::Result<()> {
         Err(std::io::ErrorKind::Unsupported.into())
     }
 }
@@ -110,7 +130,7 @@ pub(crate) fn acting_user() -> Option<User> {
 pub(super) fn try_act_as(user: Option<User>) -> io::Result<Option<User>> {
     let previous = acting_user();
     if previous != user {
-        calls::switch(previous, user)?;
+        calls::switch(user)?;
     }
     Ok(previous)
 }

@@ -14,10 +14,12 @@ use rustix::fs::{
     AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, open, openat, readlinkat,
     stat, statat,
 };
+use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use super::credentials::{User, act_as, as_process, as_user, try_act_as};
 use super::platform::{SEARCH, is_proc};
+use super::resources::no_thread;
 use super::signals::block_signals;
 use crate::types::{Error, Result};
 
@@ -96,15 +98,13 @@ fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
             block_signals();
             work()
         });
-        let thread =
-            thread.map_err(|error| Error::internal("cannot start a thread").because(error))?;
-        thread.join().map_err(|_| Error::internal("a thread panicked"))
+        thread.map_err(no_thread)?.join().map_err(|_| Error::internal("a thread panicked"))
     })
 }
 
-/// A path that leads to an open file on Linux, whatever becomes of its name.
+/// A path that leads to an open file on Linux, whatever becomes of its name or of the main thread.
 pub(crate) fn descriptor_path(file: &impl AsRawFd) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+    format!("/proc/thread-self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// The last directory of a path that exists.
@@ -118,7 +118,7 @@ struct Found {
 
 impl Found {
     /// `None` unless this thread is root and the directory is another user's. It resolves one name at a time, to see who
-    /// has made each link. A name that cannot be opened counts as missing: its use reports the cause.
+    /// has made each link. A name that cannot be opened for a lasting reason counts as missing: its use reports that.
     fn at(path: &Path) -> Result<Option<Found>> {
         if !geteuid().is_root() {
             return Ok(None);
@@ -128,7 +128,7 @@ impl Found {
         let start = if path.is_absolute() { "/" } else { "." };
         let mut directory = open(start, SEARCH, Mode::empty()).map_err(std::io::Error::from)?;
         while let Some(name) = rest.pop() {
-            if let Ok(next) = openat(&directory, &name, SEARCH | OFlags::NOFOLLOW, Mode::empty()) {
+            if let Some(next) = open_directory(&directory, &name, OFlags::NOFOLLOW)? {
                 directory = next;
                 continue;
             }
@@ -139,9 +139,13 @@ impl Found {
             };
             authors.push(author);
             // The text of a link such as `/proc/PID/root` is not where it leads.
-            match is_proc(&directory).then(|| openat(&directory, &name, SEARCH, Mode::empty())) {
-                Some(Ok(next)) => directory = next,
-                _ => rest.extend(names(&target)),
+            match is_proc(&directory)
+                .then(|| open_directory(&directory, &name, OFlags::empty()))
+                .transpose()?
+                .flatten()
+            {
+                Some(next) => directory = next,
+                None => rest.extend(names(&target)),
             }
         }
         let status = fstat(&directory).map_err(std::io::Error::from)?;
@@ -154,6 +158,22 @@ impl Found {
         let gid = if status.st_gid == 0 { NO_GROUP } else { status.st_gid };
         let (user, missing) = (User { uid: status.st_uid, gid }, rest.iter().rev().collect());
         Ok(is_user(user.uid).then_some(Found { directory, status, missing, user }))
+    }
+}
+
+/// Fails in a shortage, such as of descriptors. Taking the name as missing would give root's permissions to a user's files.
+fn open_directory(parent: &OwnedFd, name: &OsString, flags: OFlags) -> Result<Option<OwnedFd>> {
+    match openat(parent, name, SEARCH | flags, Mode::empty()) {
+        Ok(directory) => Ok(Some(directory)),
+        Err(
+            Errno::NOENT
+            | Errno::NOTDIR
+            | Errno::LOOP
+            | Errno::ACCESS
+            | Errno::NAMETOOLONG
+            | Errno::INVAL,
+        ) => Ok(None),
+        Err(error) => Err(std::io::Error::from(error).into()),
     }
 }
 
