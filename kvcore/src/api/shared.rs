@@ -130,20 +130,31 @@ async fn connect(
         return Err(failure.into_iter().fold(error, Error::because));
     };
     let (pool, router) = connected?;
-    tokio::spawn(follow(router.clone(), hosts, Vec::new()));
+    spawn_follow(&router, hosts, Vec::new());
     Ok((pool, router))
 }
 
 /// Makes a forked child a participant of its parent's store. Call it inside a runtime.
 pub(super) fn rejoin(options: &NodeOptions, router: &Router) -> Result<Participant> {
     let (participant, hosts, _) = start_participant(options.clone(), true)?;
-    tokio::spawn(follow(router.clone(), hosts, router.endpoints()));
+    spawn_follow(router, hosts, router.endpoints());
     Ok(participant)
+}
+
+fn spawn_follow(router: &Router, hosts: Hosts, known: Vec<String>) {
+    let state = (router.clone(), hosts, Some(known));
+    tokio::spawn(router.restarts().supervise("host", state, |(router, hosts, known)| {
+        if known.is_none() {
+            // A panic may have interrupted the last change.
+            hosts.mark_changed();
+        }
+        Box::pin(follow(router, hosts, known.take().unwrap_or_default()))
+    }));
 }
 
 /// Redirects the router to each new host, until the participant's thread ends. A redirect closes the link, so it is
 /// skipped if the first host is at an address that is `known`.
-async fn follow(router: Router, mut hosts: Hosts, mut known: Vec<String>) {
+async fn follow(router: &Router, hosts: &mut Hosts, mut known: Vec<String>) {
     while hosts.changed().await.is_ok() {
         match &*hosts.borrow_and_update() {
             Some(Ok(host)) if known.contains(&host.address) => {}
@@ -155,5 +166,32 @@ async fn follow(router: Router, mut hosts: Hosts, mut known: Vec<String>) {
             None => {}
         }
         known.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::message::Route;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_tasks_of_a_client_are_restarted_after_a_panic() {
+        let (dir, mut options) = (tempfile::tempdir().unwrap(), NodeOptions::default());
+        (options.data_dir, options.founding.partitions) = (Some(dir.path().into()), Some(1));
+        prepare(&mut options).unwrap();
+        let (participant, hosts, waiting) = start_participant(options.clone(), false).unwrap();
+        let (pool, router) = connect(options, hosts, waiting).await.unwrap();
+        let (tasks, timeout) = (["host", "members", "routes"], Duration::from_secs(30));
+        // The restart of the first redirects the router, which starts the last.
+        tasks.iter().rev().for_each(|task| pool.restarts().inject_panic(task));
+        let restarted = async {
+            while pool.restarts().recent() != tasks || pool.restarts().running() != tasks[..2] {
+                tokio::time::sleep(POLL).await;
+            }
+        };
+        tokio::time::timeout(timeout, restarted).await.unwrap();
+        let host = pool.address_peer(&router.endpoints()[0]);
+        host.call(Route {}.into(), timeout).await.unwrap();
+        tokio::task::block_in_place(|| participant.stop());
     }
 }

@@ -124,9 +124,9 @@ impl Restarts {
         injected.iter().filter(|(_, it)| Arc::strong_count(it) > 1).map(|(name, _)| *name).collect()
     }
 
-    /// Makes a task panic where it waits.
-    pub(crate) fn inject_panic(&self, name: &str) {
-        self.0.injected.lock()[name].notify_one();
+    /// Makes a task panic where it waits next.
+    pub(crate) fn inject_panic(&self, name: &'static str) {
+        self.0.injected.lock().entry(name).or_default().notify_one();
     }
 }
 

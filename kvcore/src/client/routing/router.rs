@@ -93,6 +93,10 @@ impl Router {
         }))
     }
 
+    pub(crate) fn restarts(&self) -> &crate::tasks::Restarts {
+        self.0.pool.restarts()
+    }
+
     /// Replaces the endpoints with the new address of a node that has restarted.
     pub fn redirect(&self, node: NodeId, address: &str) {
         *self.0.outage.write() = None;

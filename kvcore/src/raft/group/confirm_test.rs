@@ -99,6 +99,18 @@ async fn a_read_does_not_use_a_request_that_was_sent_before_it_arrived() {
 }
 
 #[tokio::test]
+async fn a_read_is_confirmed_after_a_panic_in_its_sender() {
+    let (mut nodes, _) = established().await;
+    let confirmer = Confirmer::new(nodes[0].pool.clone(), 2 * TIMEOUT);
+    nodes[2].stop().await;
+    let restarts = nodes[0].pool.restarts().clone();
+    restarts.inject_panic("confirmer");
+    assert!(nodes[0].group().confirm(&confirmer).await.unwrap());
+    assert_eq!(restarts.recent(), ["confirmer"]);
+    close(nodes).await;
+}
+
+#[tokio::test]
 async fn a_follower_refuses_an_earlier_term_from_the_moment_it_starts() {
     let (mut nodes, _) = established().await;
     let (follower, term) = (nodes[1].group(), nodes[0].group().leads_in().unwrap());
