@@ -23,4 +23,5 @@ async fn openraft_is_logged_only_on_request() {
     let log = log_with("info");
     assert!(log.contains(" kvcore::") && !log.contains(" openraft::"), "{log}");
     assert!(log_with("warn,openraft=info").contains(" openraft::"));
+    assert!(log_with("debug,openraft=trace").contains(" openraft::"));
 }

@@ -10,21 +10,35 @@ use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
-use tracing::{Event, Level, Metadata, Subscriber, enabled};
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_core::Kind;
+use tracing_core::callsite::DefaultCallsite;
+use tracing_core::span::Current;
 
 thread_local! {
     static GUARD: Cell<Option<DefaultGuard>> = const { Cell::new(None) };
 }
 
-/// Which levels the host's subscriber accepts from a target, most severe first.
-macro_rules! levels {
-    ($target:literal) => {
-        [
-            enabled!(target: $target, Level::ERROR),
-            enabled!(target: $target, Level::WARN),
-            enabled!(target: $target, Level::INFO),
-            enabled!(target: $target, Level::DEBUG),
-        ]
+/// The interest of a subscriber in each level of a target: whether it never or always wants it. `enabled!` would leave
+/// its answer in per-layer filters, which apply it to the thread's next event.
+macro_rules! interests {
+    ($subscriber:expr, $target:literal) => {
+        interests!($subscriber, $target, ERROR WARN INFO DEBUG TRACE)
+    };
+    ($subscriber:expr, $target:literal, $($level:ident)*) => {
+        [$({
+            static CALLSITE: DefaultCallsite = DefaultCallsite::new(&METADATA);
+            static METADATA: Metadata<'static> = tracing_core::metadata! {
+                name: "probe",
+                target: $target,
+                level: Level::$level,
+                fields: &["message"],
+                callsite: &CALLSITE,
+                kind: Kind::EVENT,
+            };
+            let interest = $subscriber.register_callsite(&METADATA);
+            (interest.is_never(), interest.is_always())
+        }),*]
     };
 }
 
@@ -32,9 +46,9 @@ macro_rules! levels {
 pub(super) fn hide_openraft() {
     // Creating one re-evaluates every callsite of the process, and the global subscriber can be set only once.
     static FILTERED: OnceLock<Dispatch> = OnceLock::new();
-    let wanted = levels!("openraft");
-    if wanted.contains(&true) && wanted == levels!("any other target") {
-        let host = dispatcher::get_default(Dispatch::clone);
+    let host = dispatcher::get_default(Dispatch::clone);
+    let wanted = interests!(host, "openraft");
+    if wanted.iter().any(|(never, _)| !never) && wanted == interests!(host, "any other target") {
         let filtered = FILTERED.get_or_init(|| Dispatch::new(Filtered(host)));
         GUARD.set(Some(dispatcher::set_default(filtered)));
     }
@@ -82,6 +96,10 @@ impl Subscriber for Filtered {
 
     fn exit(&self, span: &Id) {
         self.0.exit(span);
+    }
+
+    fn current_span(&self) -> Current {
+        self.0.current_span()
     }
 
     fn clone_span(&self, span: &Id) -> Id {
