@@ -81,7 +81,7 @@ private:
             static_cast<std::runtime_error &>(whole) =
                 std::runtime_error(std::string("a write failed, and others may have been applied: ") + what());
             whole.code_ = retryable_ ? errc::timeout : code_;
-            whole.maybe_applied_ = retryable_;
+            whole.maybe_applied_ = true;
         }
         return whole;
     }

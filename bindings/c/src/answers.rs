@@ -203,7 +203,10 @@ mod tests {
     use super::*;
     use crate::bytes;
     use crate::call_options::DISTKV_CONSISTENCY_STALE;
-    use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_STORAGE_FULL, DISTKV_TIMEOUT};
+    use crate::error::{
+        DISTKV_INVALID_ARGUMENT, DISTKV_OK, DISTKV_PERMISSION_DENIED, DISTKV_STORAGE_FULL,
+        DISTKV_TIMEOUT, distkv_error_maybe_applied,
+    };
     use crate::outcome::code;
 
     /// Returns found, value, revision, existed and consistency.
@@ -271,6 +274,12 @@ mod tests {
         assert_eq!(check(distkv_answers::of_writes(vec![Ok(put)])), DISTKV_OK);
         assert_eq!(check(distkv_answers::of_writes(vec![Err(full())])), DISTKV_STORAGE_FULL);
         assert_eq!(check(distkv_answers::of_writes(vec![Err(full()), Ok(put)])), DISTKV_TIMEOUT);
+        let denied = vec![Ok(put), Err(Error::new(Kind::PermissionDenied, "on purpose"))];
+        let error = handles::into_raw(distkv_error::new(
+            distkv_answers::of_writes(denied).check().unwrap_err(),
+        ));
+        assert!(distkv_error_maybe_applied(error));
+        assert_eq!(code(error), DISTKV_PERMISSION_DENIED);
         let read = distkv_answers::new(vec![Ok(None), Err(full())], Answer::Read);
         assert_eq!(check(read), DISTKV_STORAGE_FULL);
     }

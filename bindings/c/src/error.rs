@@ -114,7 +114,7 @@ pub extern "C" fn distkv_error_retryable(error: *const distkv_error) -> bool {
 /// never will be. false if `error` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_maybe_applied(error: *const distkv_error) -> bool {
-    read(error, false, |error| error.kind().maybe_applied())
+    read(error, false, Error::maybe_applied)
 }
 
 /// The current revision, for DISTKV_CONFLICT (0: the key is absent); 0 for all other errors and if `error` is

@@ -52,7 +52,7 @@
 //! # Errors
 //!
 //! Calls retry through failovers until their timeout, 5 s by default, and those retries never apply a write twice. After
-//! an [`Error`], [`Kind::retryable`] says whether another call may succeed, and [`Kind::maybe_applied`] whether the write may
+//! an [`Error`], [`Kind::retryable`] says whether another call may succeed, and [`Error::maybe_applied`] whether the write may
 //! still have been applied. A failed condition is [`Kind::Conflict`]. Log an error with `{:?}` to include its kind.
 //!
 //! # Features

@@ -91,7 +91,7 @@ impl Db {
 
     /// Applies many writes, which cannot have an expiry. It is faster than [`commit`](Db::commit), but not atomic across
     /// partitions: it fails if any key does, and [`per_key`](Batch::per_key) tells which. If others may have been written,
-    /// a retryable error becomes [`Kind::Timeout`]. Any other keeps its kind, which then describes only its own key.
+    /// a retryable error becomes [`Kind::Timeout`]. Any other keeps its kind, and is [`maybe_applied`](crate::Error::maybe_applied).
     pub fn batch(&self, writes: impl IntoIterator<Item = Write>) -> Batch {
         let changes = writes.into_iter().map(Write::without_expiry).collect::<Result<_>>();
         Batch(Lazy::on(self, async move |db, Options { by_partition, call, .. }| {

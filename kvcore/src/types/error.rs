@@ -118,6 +118,7 @@ struct Inner {
     log_time_ms: Option<u64>,
     unreadable: bool,
     blocked: bool,
+    partly_applied: bool,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
@@ -132,6 +133,7 @@ impl Error {
             log_time_ms: None,
             unreadable: false,
             blocked: false,
+            partly_applied: false,
             source: None,
         }))
     }
@@ -224,8 +226,17 @@ impl Error {
         match self.kind() {
             kind if kind.maybe_applied() => self,
             kind if kind.retryable() => Error::new(Kind::Timeout, message).because(self),
-            kind => Error::new(kind, message).because(self),
+            kind => {
+                let mut whole = Error::new(kind, message).because(self);
+                whole.0.partly_applied = true;
+                whole
+            }
         }
+    }
+
+    /// As [`Kind::maybe_applied`], and also true for a multi-key write whose other keys may have been applied.
+    pub fn maybe_applied(&self) -> bool {
+        self.0.partly_applied || self.kind().maybe_applied()
     }
 
     /// Like [`with`](Error::with), but drops any earlier value of `name` from the message.
@@ -308,6 +319,7 @@ impl Error {
         error.0.log_time_ms = self.0.log_time_ms;
         error.0.unreadable = self.0.unreadable;
         error.0.blocked = self.0.blocked;
+        error.0.partly_applied = self.0.partly_applied;
         error
     }
 

@@ -28,7 +28,9 @@ try {
     CHECK(refused.retryable() && !refused.maybe_applied());
     using revisions = distkv::answers<std::uint64_t>;
     CHECK(!distkv::result<revisions>(revisions{refused, refused}).all().error().maybe_applied());
-    CHECK(distkv::result<revisions>(revisions{refused, std::uint64_t{1}}).all().error().maybe_applied());
+    for (const distkv::error &failure : {refused, client.put("", "1").error()}) {
+        CHECK(distkv::result<revisions>(revisions{failure, std::uint64_t{1}}).all().error().maybe_applied());
+    }
 } catch (const std::exception &error) {
     expect_failed(__FILE__, __LINE__, "exception", error.what());
 } catch (...) {
