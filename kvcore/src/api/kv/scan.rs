@@ -41,7 +41,9 @@ impl Client {
     /// # Errors
     /// None at present; failures are reported by [`Scan::next`].
     pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
-        let is_glob = options.prefix.as_deref().is_some_and(Misuse::is_glob);
+        // A scan that continues after a key may be empty.
+        let is_whole = options.start.is_none() && options.end.is_none();
+        let is_glob = is_whole && options.prefix.as_deref().is_some_and(Misuse::is_glob);
         let query = options.query(self.default_timeout());
         let reverse = query.reverse;
         let scan = Arc::new(Mutex::new(client::Scan::new(self.inner(), query)));
