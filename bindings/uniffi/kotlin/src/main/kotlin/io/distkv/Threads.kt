@@ -2,6 +2,7 @@ package io.distkv
 
 import kotlinx.coroutines.asCoroutineDispatcher
 import java.util.concurrent.BlockingQueue
+import java.util.concurrent.Executor
 import java.util.concurrent.LinkedTransferQueue
 import java.util.concurrent.SynchronousQueue
 import java.util.concurrent.ThreadPoolExecutor
@@ -10,22 +11,33 @@ import java.util.concurrent.TimeUnit
 /** The library's thread pools. Unlike those of `Dispatchers`, their threads all end. */
 internal object Threads {
     private const val IDLE_MS = 60_000L
+
+    /** Callback threads that stay while anything is open, so that futures complete when the JVM cannot start a thread. */
+    private const val RESERVED = 2
     private val cores = maxOf(2, Runtime.getRuntime().availableProcessors())
 
     /**
      * Runs the application's functions and completes futures. It has no queue and no fixed size, so a function that blocks delays
      * no other call. A call uses one thread at a time.
      */
-    val callbacks = pool("distkv-callback", 0, Int.MAX_VALUE, SynchronousQueue())
+    val callbacks = pool("distkv-callback", RESERVED, Int.MAX_VALUE, SynchronousQueue())
 
     /** Its queue holds at most one task per call in flight. A queue with locks may wake no thread if the heap is full. */
     private val calls = pool("distkv-call", cores, cores, LinkedTransferQueue())
 
     /** For the library's own coroutines. */
-    val dispatcher = calls.asCoroutineDispatcher()
+    val dispatcher = Executor { task ->
+        try {
+            calls.execute(task)
+        } catch (_: OutOfMemoryError) {
+            callbacks.execute(task)
+        }
+    }.asCoroutineDispatcher()
 
     fun keepIdle(keep: Boolean) {
         for (pool in listOf(callbacks, calls)) pool.setKeepAliveTime(if (keep) IDLE_MS else 1, TimeUnit.MILLISECONDS)
+        callbacks.allowCoreThreadTimeOut(!keep)
+        if (keep) runCatching { callbacks.prestartAllCoreThreads() }
         Handoff.keepIdle(keep)
     }
 

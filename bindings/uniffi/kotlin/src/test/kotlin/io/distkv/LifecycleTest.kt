@@ -6,6 +6,9 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 import java.nio.file.Path
 import java.util.concurrent.CountDownLatch
+import java.util.concurrent.ThreadFactory
+import java.util.concurrent.ThreadPoolExecutor
+import java.util.concurrent.TimeUnit
 import kotlin.concurrent.thread
 import kotlin.system.exitProcess
 
@@ -15,6 +18,11 @@ class LifecycleTest {
     private fun run(dir: Path, program: String): String {
         val jvm = System.getProperty("java.home") + "/bin/java"
         return runProcess(dir, jvm, "-Ddistkv.shutdownWaitSeconds=1000", "-cp", System.getProperty("java.class.path"), program)
+    }
+
+    @Test
+    fun `futures complete while no thread can start`(@TempDir dir: Path) {
+        assertEquals("3", run(dir, "io.distkv.ThreadLimitProgram").trim())
     }
 
     @Test
@@ -45,6 +53,18 @@ object HooksProgram {
             Runtime.getRuntime().addShutdownHook(hook)
         }
         exitProcess(0)
+    }
+}
+
+object ThreadLimitProgram {
+    @JvmStatic
+    fun main(args: Array<String>) = DistkvClient.connect("./data").use { db ->
+        val calls = Threads::class.java.getDeclaredField("calls").apply { isAccessible = true }.get(null) as ThreadPoolExecutor
+        for (pool in listOf(calls, Threads.callbacks)) {
+            pool.threadFactory = ThreadFactory { throw OutOfMemoryError("unable to create native thread") }
+        }
+        List(3) { db.putAsync("key $it", "value") }.forEach { it.get(60, TimeUnit.SECONDS) }
+        print(db.scan("key").count())
     }
 }
 
