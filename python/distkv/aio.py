@@ -13,7 +13,7 @@
 
 Cancelling a call also cancels its request on the node, but a cancelled write may have been applied. A client may be
 used from several event loops, one at a time. Anything not described here, including errors, is as in `distkv`. A
-waiting call occupies no thread; only `close` uses one from the event loop's executor.
+waiting call occupies no thread; only `close` starts one.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ from ._aio_mapping import MappingMethods as _MappingMethods
 from ._aio_mutex import Mutex
 from ._aio_queue import Job, Queue
 from ._aio_scan import Scan
+from ._aio_threads import close_on_thread as _close_on_thread
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
 from ._aio_worker import WorkerMethods as _WorkerMethods
@@ -345,7 +346,7 @@ class Client(
 
     async def close(self) -> None:
         """Closes the client, and its node if `open` created it. Closing twice is not an error."""
-        await asyncio.to_thread(self._sync.close)
+        await _close_on_thread(self._sync.close)
 
     async def __aenter__(self) -> Self:
         self._sync.__enter__()
@@ -440,7 +441,7 @@ class Node:
     async def close(self) -> None:
         """Stops the node. Closing twice is not an error."""
         if self._node is not None:
-            await asyncio.to_thread(self._node.close)
+            await _close_on_thread(self._node.close)
 
 
 async def _ends(future: asyncio.Future[None], timeout: float | None) -> bool:

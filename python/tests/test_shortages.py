@@ -118,16 +118,18 @@ def test_a_tls_cluster_under_load_recovers_from_each_shortage(root):
 
 def test_a_node_keeps_serving_while_no_thread_can_start(run, root):
     program = """
-with distkv.open(sys.argv[1]) as db:
-    db.put_many({str(n): bytes(2000) for n in range(2000)})
-with distkv.open(sys.argv[1]) as db:
+values = {str(n): os.urandom(2000) for n in range(15_000)}
+with distkv.open(sys.argv[1], memory_limit="16MiB") as db:
+    for start in range(0, len(values), 500):
+        db.put_many({str(n): values[str(n)] for n in range(start, start + 500)})
+with distkv.open(sys.argv[1], memory_limit="16MiB") as db:
     resource.setrlimit(resource.RLIMIT_NPROC, (1, 1))
-    for n in range(1000):
-        assert db.get(str(n)) == bytes(2000) and db.delete(str(n))
+    for n in range(0, len(values), 15):
+        assert db.get(str(n)) == values[str(n)] and db.delete(str(n))
     db.backup(sys.argv[1] + ".backup")
     print(db.count(), bool(db.health()))
 """
-    assert succeeded(run(UNPRIVILEGED + program, str(root / "data"))) == "1000 True"
+    assert succeeded(run(UNPRIVILEGED + program, str(root / "data"))) == "14000 True"
 
 
 def test_an_open_fails_cleanly_at_any_number_of_free_threads(run, root):
@@ -139,10 +141,36 @@ for limit in itertools.count(1):
     try:
         db = distkv.open(sys.argv[1])
         break
-    except distkv.InternalError as error:
+    except distkv.OverloadedError as error:
         assert "cannot start a thread" in str(error), error
 db.put("key", "value")
 db.close()
 print(limit > 5)
 """
     assert succeeded(run(UNPRIVILEGED + program, str(root / "data"))) == "True"
+
+
+def test_a_fork_at_the_limit_of_threads_does_not_abort(run, root):
+    program = """
+import contextlib
+distkv.open(sys.argv[1]).close()
+soft, hard = resource.getrlimit(resource.RLIMIT_NPROC)
+resource.setrlimit(resource.RLIMIT_NPROC, (1, hard))
+with contextlib.suppress(BlockingIOError):
+    os.fork()
+resource.setrlimit(resource.RLIMIT_NPROC, (soft, hard))
+with distkv.open(sys.argv[1]) as db:
+    print(db.increment("visits"))
+"""
+    assert succeeded(run(UNPRIVILEGED + program, str(root / "data"))) == "1"
+
+
+def test_an_asyncio_program_ends_cleanly_at_the_limit_of_threads(run, root):
+    program = """
+async def main():
+    async with distkv.aio.open(sys.argv[1]) as db:
+        resource.setrlimit(resource.RLIMIT_NPROC, (1, 1))
+        print(await db.increment("visits"))
+asyncio.run(main())
+"""
+    assert succeeded(run("import asyncio, distkv.aio" + UNPRIVILEGED + program, str(root / "data"))) == "1"
