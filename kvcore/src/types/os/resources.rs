@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{OnceLock, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ use crate::types::{Error, Kind, Result};
 pub(crate) fn check_threads(count: usize) -> Result<()> {
     // A thread that has ended may count against the limit for a moment longer.
     const MARGIN: usize = 2;
-    let exit = RwLock::new(());
-    let started = thread::scope(|scope| {
-        let held = exit.write();
-        let wait = || {
+    // `thread::scope` would allocate a handle for the host's main thread, which leak checkers report.
+    let exit = Arc::new(RwLock::new(()));
+    let held = exit.write();
+    let start = |_| {
+        let exit = exit.clone();
+        thread::Builder::new().name("distkv-check".into()).spawn(move || {
             block_signals();
             drop(exit.read());
-        };
-        let start =
-            |_| thread::Builder::new().name("distkv-check".into()).spawn_scoped(scope, wait);
-        let threads = Vec::from_iter((0..count + MARGIN).map(start));
-        drop(held);
-        let joined = threads.into_iter().map(|thread| thread.map(|it| drop(it.join())));
-        Vec::from_iter(joined).into_iter().collect::<std::io::Result<()>>()
-    });
+        })
+    };
+    let threads = Vec::from_iter((0..count + MARGIN).map(start));
+    drop(held);
+    let joined = threads.into_iter().map(|thread| thread.map(|it| drop(it.join())));
+    let started = Vec::from_iter(joined).into_iter().collect::<std::io::Result<()>>();
     started.map_err(no_thread)
 }
 
