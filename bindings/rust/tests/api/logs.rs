@@ -18,10 +18,12 @@ async fn openraft_is_logged_only_on_request() {
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
         let db = crate::in_memory().await;
         db.put("key", "value").await.unwrap();
+        // The node logs this on its own thread.
+        db.admin().colocate("orders/", 1).await.unwrap();
         return db.close().await.unwrap();
     }
     let log = log_with("info");
-    assert!(log.contains(" kvcore::") && !log.contains(" openraft::"), "{log}");
+    assert!(log.contains(" distkv::audit") && !log.contains(" openraft::"), "{log}");
     assert!(log_with("warn,openraft=info").contains(" openraft::"));
     assert!(log_with("debug,openraft=trace").contains(" openraft::"));
 }
