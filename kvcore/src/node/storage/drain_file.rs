@@ -107,7 +107,7 @@ impl DrainFile {
     pub(crate) fn open(dir: &Path) -> Result<DrainFile> {
         if dir.join(NAME).try_exists().map_err(|error| unusable(error, dir))? {
             let mut path = dir.to_owned();
-            let file = prepare_owner(&mut path)?.run_apart(|| open_own(&path, NAME))?;
+            let file = prepare_owner(&mut path)?.run_apart(move || open_own(&path, NAME))?;
             return Ok(DrainFile { file, dir: dir.to_owned() });
         }
         let cause = "no ephemeral node of version 0.4.0 or later has opened this directory; check the path, or use `leave` for a node on a persistent disk";

@@ -51,16 +51,16 @@ impl Owner {
             let Found { directory, status, missing, user } = found;
             let existing = path.ancestors().nth(missing.components().count()).unwrap_or(path);
             let by_descriptor = descriptor_path(&directory);
-            let reaches = |path: &Path| stat(path).is_ok_and(|it| is_same_file(&it, &status));
-            let test =
-                || try_act_as(Some(user)).map(|_| (reaches(existing), reaches(&by_descriptor)));
-            match on_new_thread(test)? {
-                Ok((true, _)) => Ok(Owner { user: Some(user), _directory: None }),
-                Ok((false, true)) => {
+            let paths = [existing.to_owned(), by_descriptor.clone()];
+            let reaches =
+                move |path: PathBuf| stat(path).is_ok_and(|it| is_same_file(&it, &status));
+            match on_new_thread(move || try_act_as(Some(user)).map(|_| paths.map(reaches)))? {
+                Ok([true, _]) => Ok(Owner { user: Some(user), _directory: None }),
+                Ok([false, true]) => {
                     *path = by_descriptor.components().chain(missing.components()).collect();
                     Ok(Owner { user: Some(user), _directory: Some(Arc::new(directory)) })
                 }
-                Ok((false, false)) => {
+                Ok([false, false]) => {
                     let cause = "root works as the directory's owner, who cannot reach it; let the owner search its parents, or mount /proc";
                     Err(Error::invalid_argument(cause).with("directory", path.display()))
                 }
@@ -83,23 +83,25 @@ impl Owner {
     }
 
     /// As [`run`](Owner::run), for a thread that may be the host's.
-    pub(crate) fn run_apart<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    pub(crate) fn run_apart<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         match self.user {
-            Some(_) => on_new_thread(|| self.run(work))?,
+            Some(_) => on_new_thread(move || self.run(work))?,
             None => self.run(work),
         }
     }
 }
 
 /// For work that changes its thread's ids. A thread of the host's would lose settings such as its parent-death signal.
-fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
-    thread::scope(|scope| {
-        let thread = thread::Builder::new().name("distkv-owner".into()).spawn_scoped(scope, || {
-            block_signals();
-            work()
-        });
-        thread.map_err(no_thread)?.join().map_err(|_| Error::internal("a thread panicked"))
-    })
+fn on_new_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    // `thread::scope` would allocate a handle for the host's main thread, which leak checkers report.
+    let thread = thread::Builder::new().name("distkv-owner".into()).spawn(|| {
+        block_signals();
+        work()
+    });
+    thread.map_err(no_thread)?.join().map_err(|_| Error::internal("a thread panicked"))
 }
 
 /// A path that leads to an open file on Linux, whatever becomes of its name or of the main thread.
