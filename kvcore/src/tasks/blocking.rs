@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::types::Condvar;
 use crate::types::os::check_threads;
+use crate::types::{Condvar, Error};
 
 /// How long a request for a thread may go unmet before it is repeated. tokio does not retry a failed start.
 const RETRY: Duration = Duration::from_millis(500);
@@ -154,7 +154,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ///
 /// # Errors
 /// `Overloaded` if another is running and no thread can start.
-pub(crate) fn spawn_long<T: Send + 'static>(
+pub(crate) async fn spawn_long<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> crate::types::Result<Blocking<T>> {
     if let Ok(only) = BlockingPool::current().0.long.clone().try_lock_owned() {
@@ -163,7 +163,8 @@ pub(crate) fn spawn_long<T: Send + 'static>(
             work()
         }));
     }
-    check_threads(1)?;
+    let checked = spawn_blocking(|| check_threads(1)).await;
+    checked.map_err(|error| Error::internal("cannot check for a free thread").because(error))??;
     let (work, result) = with_result(work);
     drop(tokio::task::spawn_blocking(work));
     Ok(result)

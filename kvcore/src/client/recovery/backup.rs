@@ -65,7 +65,8 @@ impl Client {
         let restarts = if matches!(destination, Destination::File(_)) { RESTARTS } else { 0 };
         let ((output, queue), (opened, is_open)) = (mpsc::channel(1), oneshot::channel());
         let writing =
-            spawn_long(move || owner.run(|| write(destination, opened, queue, options.progress)))?;
+            spawn_long(move || owner.run(|| write(destination, opened, queue, options.progress)))
+                .await?;
         let copied = match is_open.await {
             Ok(()) => self.copy_with_restarts(&output, restarts, options.rate, timeout).await,
             Err(_) => Ok(()),

@@ -96,7 +96,8 @@ impl Client {
         // The thread stops when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(1);
         let (sender, report) = (chunks.clone(), progress.clone());
-        let verified = joined(spawn_long(move || verify(&path, &sender, report))?.await)?;
+        let verifying = spawn_long(move || verify(&path, &sender, report)).await?;
+        let verified = joined(verifying.await)?;
         let mut enclosing = None;
         for rule in verified.header.rules.all() {
             if *rule == Colocation::QUEUES {
@@ -113,7 +114,8 @@ impl Client {
             && verified.header.rules.contains(&Colocation::QUEUES);
         let queue_prefix = is_queue.then(|| prefix.clone());
         let is_glob = Misuse::is_glob(&prefix);
-        let reading = spawn_long(move || select(verified, &prefix, is_queue, &chunks, progress))?;
+        let reading =
+            spawn_long(move || select(verified, &prefix, is_queue, &chunks, progress)).await?;
         let mut counts = RestoredPrefix::default();
         while let Some(chunk) = queue.recv().await {
             if let Some(rule) = enclosing.take() {

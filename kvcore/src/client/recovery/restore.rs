@@ -86,7 +86,8 @@ impl Client {
         let verifying = spawn_long(move || {
             let verified = verify(&path, &sender, thread_options.progress.clone())?;
             Ok((verified.header.restored_access(&thread_options), verified))
-        })?;
+        })
+        .await?;
         let (access, verified) = joined(verifying.await)?;
         let (id, info) = (verified.id, verified.info.clone());
         verified.header.check_partitions(partitions)?;
@@ -104,7 +105,8 @@ impl Client {
             if open == partitions {
                 self.step_all_partitions(partitions, id, Step::Begin(revision), timeout).await?;
                 let reading =
-                    spawn_long(move || split(verified, partitions, &chunks, options.progress))?;
+                    spawn_long(move || split(verified, partitions, &chunks, options.progress))
+                        .await?;
                 let mut sent = FuturesUnordered::new();
                 while let Some((partition, records)) = queue.recv().await {
                     sent.push(self.step(partition, id, Step::Records(records.into()), timeout));
