@@ -4,6 +4,7 @@ import kotlinx.coroutines.asCoroutineDispatcher
 import java.util.concurrent.BlockingQueue
 import java.util.concurrent.Executor
 import java.util.concurrent.LinkedTransferQueue
+import java.util.concurrent.Semaphore
 import java.util.concurrent.SynchronousQueue
 import java.util.concurrent.ThreadPoolExecutor
 import java.util.concurrent.TimeUnit
@@ -22,8 +23,8 @@ internal object Threads {
      */
     val callbacks = pool("distkv-callback", RESERVED, Int.MAX_VALUE, SynchronousQueue())
 
-    /** Its queue holds at most one task per call in flight. A queue with locks may wake no thread if the heap is full. */
-    private val calls = pool("distkv-call", cores, cores, LinkedTransferQueue())
+    /** Its queue holds at most one task per call in flight. */
+    private val calls = pool("distkv-call", cores, cores, TaskQueue())
 
     /** For the library's own coroutines. */
     val dispatcher = Executor { task ->
@@ -55,6 +56,18 @@ internal object Threads {
     private fun pool(name: String, core: Int, most: Int, queue: BlockingQueue<Runnable>) =
         ThreadPoolExecutor(core, most, 1, TimeUnit.MILLISECONDS, queue) { task: Runnable -> create(name, task) }
             .apply { allowCoreThreadTimeOut(true) }
+}
+
+/**
+ * The queue of a pool whose threads all time out. A queue with locks may wake no thread if the heap is full, and the timed `poll`
+ * of JDK 17's `LinkedTransferQueue` can spin for ever. So threads wait on a semaphore, which allocates nothing to wake one.
+ */
+internal class TaskQueue : LinkedTransferQueue<Runnable>() {
+    private val available = Semaphore(0)
+
+    override fun offer(task: Runnable): Boolean = super.offer(task).also { available.release() }
+
+    override fun poll(timeout: Long, unit: TimeUnit): Runnable? = if (available.tryAcquire(timeout, unit)) poll() else null
 }
 
 @OptionalJdkApi

@@ -35,6 +35,16 @@ class LifecycleTest {
     fun `no thread remains after the last close`(@TempDir dir: Path) {
         assertEquals("[][]", run(dir, "io.distkv.ThreadsProgram"))
     }
+
+    @Test
+    fun `idle threads end when their timeout is shortened`() = repeat(200) { round ->
+        val pool = ThreadPoolExecutor(2, 2, 1, TimeUnit.HOURS, TaskQueue()).apply { allowCoreThreadTimeOut(true) }
+        val threads = List(2 + round % 5) { pool.submit<Thread> { Thread.currentThread() }.get() }
+        pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS)
+        val alive = threads.toSet().onEach { it.join(10_000) }.filter { it.isAlive }
+        pool.shutdownNow()
+        assertEquals(listOf<Thread>(), alive)
+    }
 }
 
 /** The JVM starts hooks in an arbitrary order, so some of these precede the library's and some follow it. */
