@@ -26,7 +26,7 @@ use crate::partition::replica::Replica;
 use crate::partition::transactions::TURN_WAIT;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Expiry, LeaseId};
-use crate::types::transaction::Access;
+use crate::types::transaction::{Access, Priority};
 use crate::types::{Error, Mutation, Outcome, Owner, ReplicaId, Result};
 
 /// Keys per command under the node's limit, and the maximum keys and key bytes of any command.
@@ -42,6 +42,8 @@ const GRACE: Duration = Duration::from_secs(3);
 const STALL: Duration = Duration::from_secs(1);
 /// How often the release of a lease polls for writes and locks that block it.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a reservation of locked keys lasts, so that the next sweep can renew it.
+const RESERVATION: Duration = Duration::from_secs(2);
 /// The longest that a leadership transfer waits for the time to be logged.
 const TICK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -222,13 +224,20 @@ impl Replica {
         let expiries_set = || self.sweeper.expiries_set.load(Ordering::Relaxed);
         let (mut left, mut seen) = (None, expiries_set());
         let (backpressure, mut throttle) = (&self.sweeper.backpressure, None);
+        // The oldest, and the same in each sweep: on a busy node, locks take longer than one wait to drain.
+        let priority = Priority { began_ms: 1, nonce: ended.map_or(0, |lease| lease.0) };
         loop {
             let before = std::mem::replace(&mut seen, expiries_set());
             let excess = backpressure.excess().unwrap_or(0);
             let (max, counted) = next_batch_size(seen.wrapping_sub(before).max(excess));
             let (index, keys): (Vec<_>, Vec<_>) =
                 self.index(range.clone(), max).await?.into_iter().unzip();
-            let Some(last) = index.last() else { return Ok(left) };
+            let Some(last) = index.last() else {
+                if left.is_none() {
+                    self.reservations.release(priority);
+                }
+                return Ok(left);
+            };
             range.start = [last.as_ref(), &[0]].concat();
             if ended.is_none() && throttle.is_none() {
                 let [deadline, _] = records::numbers(last)?;
@@ -241,15 +250,14 @@ impl Replica {
             if skipped {
                 // Without a reservation, a steady stream of transactions could keep a key locked for ever.
                 let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());
-                let (locked, priority) =
-                    (Vec::from_iter(keys.into_iter().filter(locked)), self.new_priority());
-                let _release = self.reservations.release_on_drop(priority);
+                let locked = Vec::from_iter(keys.into_iter().filter(locked));
                 let footprint = locked.iter().map(|key| Access::Write(key)).collect();
+                // The reservation would lapse while the command waits for the limit.
                 if !locked.is_empty()
-                    && self.reserve(Owner::NONE, priority, footprint, TURN_WAIT, TURN_WAIT).await
+                    && self.reserve(Owner::NONE, priority, footprint, TURN_WAIT, RESERVATION).await
+                    && !self.expire(locked, 0, ended).await?
                 {
-                    // The reservation would lapse while it waits for the limit.
-                    self.expire(locked, 0, ended).await?;
+                    self.reservations.release(priority);
                 }
             }
             if skipped && left.is_none() {
