@@ -188,10 +188,14 @@ mod tests {
             while pool.restarts().recent() != tasks || pool.restarts().running() != tasks[..2] {
                 tokio::time::sleep(POLL).await;
             }
+            // The redirect closes the link, and a peer does not retry as a client does.
+            let host = pool.address_peer(&router.endpoints()[0]);
+            while let Err(error) = host.call(Route {}.into(), timeout).await {
+                assert_eq!(error.kind(), Kind::Unavailable, "{error}");
+                tokio::time::sleep(POLL).await;
+            }
         };
         tokio::time::timeout(timeout, restarted).await.unwrap();
-        let host = pool.address_peer(&router.endpoints()[0]);
-        host.call(Route {}.into(), timeout).await.unwrap();
         tokio::task::block_in_place(|| participant.stop());
     }
 }
