@@ -321,6 +321,15 @@ pub enum Change {
         /// A hash of the kernel's boot id.
         machine: u64,
     },
+    /// Sets or clears an attribute of a member. Needs level 15.
+    SetAttribute {
+        /// The member.
+        node: NodeId,
+        /// Which attribute. An unknown one is stored too.
+        tag: u32,
+        /// Its value; `None` clears it.
+        value: Option<Vec<u8>>,
+    },
 }
 
 /// The result of a [`Change`].

@@ -1,5 +1,7 @@
 //! The encoding of metadata commands, their results and the state, at each feature level.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -56,6 +58,7 @@ impl State {
         let with_deploys = (with_quotas, &self.ephemeral, &self.backup);
         let with_auto = (with_deploys, self.scale.auto_partitions);
         match self.level {
+            level::ATTRIBUTES.. => encode(&((with_auto, &self.machines), &self.attributes), header),
             level::MACHINES.. => encode(&(with_auto, &self.machines), header),
             level::AUTO_PLACEMENT.. => encode(&with_auto, header),
             level::DEPLOYS.. => encode(&with_deploys, header),
@@ -79,10 +82,11 @@ impl State {
         // The oldest format lacks `State::bound`; the trailing 0 supplies an empty map.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
-                let ((all, auto_partitions), machines) = match level {
-                    level::MACHINES.. => parse(bytes, &[])?,
-                    level::AUTO_PLACEMENT.. => (parse(bytes, &[])?, Default::default()),
-                    _ => ((parse(bytes, &[])?, false), Default::default()),
+                let (((all, auto_partitions), machines), attributes) = match level {
+                    level::ATTRIBUTES.. => parse(bytes, &[])?,
+                    level::MACHINES.. => (parse(bytes, &[])?, BTreeMap::new()),
+                    level::AUTO_PLACEMENT.. => ((parse(bytes, &[])?, BTreeMap::new()), BTreeMap::new()),
+                    _ => (((parse(bytes, &[])?, false), BTreeMap::new()), BTreeMap::new()),
                 };
                 let (state, policy, scale, key_groups, quotas, last_backup_ms, ephemeral, backup) =
                     all;
@@ -96,6 +100,7 @@ impl State {
                     ephemeral,
                     backup,
                     machines,
+                    attributes,
                     ..state
                 };
                 (state, policy, scale)

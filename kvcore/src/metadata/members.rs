@@ -193,6 +193,7 @@ impl State {
     fn remove_member(&mut self, node: NodeId) {
         self.members.remove(&node);
         self.machines.remove(&node);
+        self.attributes.retain(|(member, _), _| *member != node);
         let bound = &self.bound;
         self.moves
             .retain(|partition, step| bound.contains_key(partition) || !step.adds_replica_on(node));
@@ -202,7 +203,7 @@ impl State {
     }
 
     /// The result of a change to a non-member. For a removed node it may be a retry, so it succeeds.
-    fn non_member_result(&self, node: NodeId) -> Decision {
+    pub(super) fn non_member_result(&self, node: NodeId) -> Decision {
         match self.removed.contains(&node) {
             true => Decision::Done,
             false => refused(Kind::NotFound, "no such member"),

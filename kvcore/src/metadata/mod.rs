@@ -5,7 +5,7 @@
 //!
 //! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
 //!   and splits in progress) and its transitions. `records` defines its parts.
-//! - `roles`: ephemeral members and spares; `backups`: the latest scheduled backup.
+//! - `roles`: ephemeral members and spares; `attributes`: tagged facts about members; `backups`: the latest scheduled backup.
 //! - `key_groups`: the rules that place related keys together.
 //! - `quotas`: limits on request rates and sizes, and the time of the last backup.
 //! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`]. `encoding` serializes them.
@@ -17,6 +17,7 @@
 //! them. All progress of a move is stored here, so a new leader resumes it after failover.
 
 mod apply;
+mod attributes;
 mod backups;
 mod change;
 mod encoding;

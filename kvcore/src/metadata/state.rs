@@ -63,9 +63,12 @@ pub struct State {
     /// The latest scheduled backup.
     #[serde(skip)]
     pub backup: BackupAttempt,
-    /// The machines of the members that have reported theirs. Stored last, from level 14 on.
+    /// The machines of the members that have reported theirs. Stored after that, from level 14 on.
     #[serde(skip)]
     pub(crate) machines: BTreeMap<NodeId, u64>,
+    /// The members' attributes, by member and tag. Stored last, from level 15 on.
+    #[serde(skip)]
+    pub(super) attributes: BTreeMap<(NodeId, u32), Vec<u8>>,
 }
 
 impl State {
@@ -205,8 +208,8 @@ impl State {
         ReplicaId(FIRST_REPLICA.0 + 1 + u64::from(partition.0))
     }
 
-    /// Applies or refuses one change.
-    pub(super) fn change(&mut self, change: Change) -> Decision {
+    /// Applies or refuses one change. The planner applies its own to a copy.
+    pub(crate) fn change(&mut self, change: Change) -> Decision {
         match change {
             // The `Found*` variants all bootstrap the cluster.
             Change::Found { cluster, config, founder: first_member } => {
@@ -250,6 +253,7 @@ impl State {
                 self.reconfigure(node, zone, weight_milli, ephemeral)
             }
             Change::SetMachine { node, machine } => self.set_machine(node, machine),
+            Change::SetAttribute { node, tag, value } => self.set_attribute(node, tag, value),
             Change::Assign { node, role } => self.assign(node, role),
             Change::CancelLeave { node } => self.cancel_leave(node),
             Change::RemoveEmpty { node } => self.remove_empty(node),

@@ -102,6 +102,7 @@ pub fn write(state: &State, before: Option<&State>, batch: &mut Batch) -> Result
         ephemeral: state.ephemeral.clone(),
         backup: state.backup.clone(),
         machines: state.machines.clone(),
+        attributes: state.attributes.clone(),
         members: Default::default(),
         policy: Default::default(),
     };

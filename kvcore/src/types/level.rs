@@ -52,8 +52,11 @@ pub const LOCAL_READS: FeatureLevel = AUTO_PLACEMENT;
 /// The metadata records each member's machine, and replicas avoid sharing one.
 pub(crate) const MACHINES: FeatureLevel = 14;
 
+/// Members have tagged attributes in the metadata.
+pub(crate) const ATTRIBUTES: FeatureLevel = 15;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = MACHINES;
+pub const SUPPORTED: FeatureLevel = ATTRIBUTES;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///
