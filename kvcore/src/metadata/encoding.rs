@@ -85,7 +85,9 @@ impl State {
                 let (((all, auto_partitions), machines), attributes) = match level {
                     level::ATTRIBUTES.. => parse(bytes, &[])?,
                     level::MACHINES.. => (parse(bytes, &[])?, BTreeMap::new()),
-                    level::AUTO_PLACEMENT.. => ((parse(bytes, &[])?, BTreeMap::new()), BTreeMap::new()),
+                    level::AUTO_PLACEMENT.. => {
+                        ((parse(bytes, &[])?, BTreeMap::new()), BTreeMap::new())
+                    }
                     _ => (((parse(bytes, &[])?, false), BTreeMap::new()), BTreeMap::new()),
                 };
                 let (state, policy, scale, key_groups, quotas, last_backup_ms, ephemeral, backup) =

@@ -128,7 +128,7 @@ impl State {
     }
 
     /// The members that have not been [replaced](State::is_replaced).
-    pub fn active(&self) -> impl Iterator<Item = &Member> {
+    pub fn unreplaced(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !self.is_replaced(member))
     }
 
@@ -141,7 +141,7 @@ impl State {
                 .any(|it| !it.dead && self.is_draining(it.node) && self.holds(it.node))
         };
         let excluded = |member: &Member| member.dead && self.is_ephemeral(member.node) && drains();
-        let staying = self.active().filter(|member| !member.leaving && !excluded(member));
+        let staying = self.unreplaced().filter(|member| !member.leaving && !excluded(member));
         usize::from(self.scaling().replication_factor).min(staying.count())
     }
 

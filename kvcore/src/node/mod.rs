@@ -11,6 +11,7 @@
 //! - `quotas`: their enforcement; `sampler`: samples of operations; `compaction`: compaction on request.
 //! - `context`: the parts of a running node that services and tasks share.
 //! - `health`: failure detection and failover.
+//! - `planner`: the membership policy, as pure functions.
 //! - `replicas`: reconciliation, log compaction and quiescence; `rebalance`: replica moves.
 //! - `admin`: status reports and administrative requests.
 //! - `service`: request dispatch and the gRPC gateway.
@@ -31,6 +32,7 @@ mod metrics;
 mod offline;
 mod outbox;
 mod pinned_views;
+mod planner;
 mod poll_rate;
 mod quotas;
 mod rebalance;

@@ -55,6 +55,9 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
         // Half of the checks come before the nodes have noticed, and half after they have begun to relay.
         if random.random_bool(0.5) {
             thread::sleep(Duration::from_millis(random.random_range(2000..4000)));
+            if let (Fault::Bridge, Some((from, to))) = (fault, cuts.first()) {
+                refuses_removal(&slots[from - 1], id(&slots[to - 1])?)?;
+            }
         }
         let context = |reason| format!("{size} nodes with {cuts:?} cut: {reason}");
         let approved = find_approved(&slots, &hosts, &cuts, &mut random).map_err(context)?;
@@ -107,6 +110,14 @@ fn approves(via: &NodeSlot, node: NodeId) -> Result<Result<(), String>, String> 
     match client(via)?.require_ok_to_stop(node, CallOptions::default()).wait() {
         Err(error) if error.kind() != Kind::Unavailable => Err(error.to_string()),
         result => Ok(result.map_err(|error| error.to_string())),
+    }
+}
+
+/// A node that `via` reaches only through a relay is up, so it is not removed.
+fn refuses_removal(via: &NodeSlot, node: NodeId) -> Result<(), String> {
+    match client(via)?.remove(node, false, CallOptions::default()).wait() {
+        Err(error) if error.message().contains("the node is up") => Ok(()),
+        other => Err(format!("the removal of a relayed node gave {other:?}")),
     }
 }
 

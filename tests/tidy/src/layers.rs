@@ -30,6 +30,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
             "outbox poll_rate pinned_views offline quotas sampler compaction",
             "context",
             "health",
+            "planner",
             "replicas rebalance",
             "admin",
             "metrics",

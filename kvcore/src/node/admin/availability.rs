@@ -6,11 +6,16 @@ use std::sync::Arc;
 use crate::metadata::State;
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
-use crate::node::rebalance::plan::{compute_plan, quorum_reachable};
-use crate::types::{NodeId, PartitionId, Result};
+use crate::node::planner::quorum::Group;
+use crate::node::planner::target::RebalancePlan;
+use crate::tasks::spawn_blocking;
+use crate::types::{Error, NodeId, PartitionId, Result};
 
-/// Maximum partitions listed in a message.
-const MAX_LISTED: usize = 16;
+/// Runs [`RebalancePlan::of`] on a blocking thread, since it is slow with many nodes and partitions.
+pub(super) async fn compute_plan(state: Arc<State>) -> Result<RebalancePlan> {
+    let planned = spawn_blocking(move || RebalancePlan::of(&state)).await;
+    planned.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
+}
 
 /// The partitions with fewer replicas than the cluster could give them.
 pub(crate) fn under_replicated(state: &State) -> impl Iterator<Item = PartitionId> {
@@ -46,20 +51,7 @@ pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId>
                 .filter_map(|holder| reports.get(&holder.node))
                 .any(|report| !report.leaderless.contains(&id.0.into())),
         };
-        !has_leader || !quorum_reachable(&state, *id, &routable)
+        !has_leader || !Group::of(&state, *id).has_quorum(&routable)
     });
     unusable.map(|(id, _)| id).collect()
-}
-
-/// Formats a labelled list of partitions; `None` if it is empty.
-pub(crate) fn list(
-    label: &str,
-    mut partitions: impl Iterator<Item = PartitionId>,
-) -> Option<String> {
-    let mut listed: Vec<_> =
-        partitions.by_ref().take(MAX_LISTED).map(|id| id.to_string()).collect();
-    if let more @ 1.. = partitions.count() {
-        listed.push(format!("and {more} more"));
-    }
-    (!listed.is_empty()).then(|| format!("{label}: {}", listed.join(", ")))
 }

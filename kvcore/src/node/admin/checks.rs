@@ -10,14 +10,15 @@ use bytesize::ByteSize;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::availability::{list, under_replicated};
+use super::availability::under_replicated;
 use super::links::{self, Links};
-use super::{check_partitions, risks, stop_check};
+use super::{risks, stop_check};
 use crate::metadata::State;
 use crate::node::context::{Core, Disk};
 use crate::node::health::report;
 use crate::node::host::Host;
-use crate::node::rebalance::metadata_voters;
+use crate::node::planner::reasons::list;
+use crate::node::planner::{admission, metadata_voters};
 use crate::raft::Group;
 use crate::rpc::{convert, message};
 use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
@@ -158,7 +159,7 @@ pub(crate) async fn check(
     let restoring = host.replicas().iter().find_map(|replica| replica.check_restored().err());
     problems.extend(restoring.map(|error| error.to_string()));
     let is_unused = |node| (state.is_spare(node) || state.is_draining(node)) && !state.holds(node);
-    for member in state.active() {
+    for member in state.unreplaced() {
         let problem = match pongs.get(&member.node) {
             None if is_unused(member.node) => continue,
             None => describe_unresponsive(&state, &voting, &pongs, member.node),
@@ -203,7 +204,9 @@ pub(crate) async fn check(
         "partitions with a replica that is down, behind or without a leader",
         behind.map(|(id, _)| id),
     ));
-    Ok(with_warnings(core, problems, risks::warnings(&state, &voting, &pongs)))
+    let mut warnings = risks::warnings(&state, &voting, &pongs);
+    warnings.extend(cluster.blocked().into_iter().filter(|it| it.lasting).map(|it| it.reason));
+    Ok(with_warnings(core, problems, warnings))
 }
 
 /// Collects reports from the reachable members and this node. With `test`, each first probes its links and disk.
@@ -257,11 +260,9 @@ fn describe_unresponsive(
     node: NodeId,
 ) -> &'static str {
     let alive: BTreeSet<_> = pongs.keys().copied().collect();
-    let votes =
-        state.active().filter(|it| alive.contains(&it.node) && voting.contains(&it.metadata));
     if Links(pongs).only_others_reach(node) {
         "does not answer, but other nodes have a link to it; check the node, and its network path to the responding node"
-    } else if votes.count() * 2 > voting.len() && check_partitions(state, node, &alive).is_ok() {
+    } else if admission::check_groups(state, voting, node, &alive).is_ok() {
         "does not answer; start or remove it"
     } else {
         "does not answer; start it. Without a quorum it cannot be removed: if it is lost, see docs/recovery.md#lost-quorum"

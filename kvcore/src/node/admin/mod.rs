@@ -22,6 +22,7 @@ pub(super) mod upgrade;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::availability::compute_plan;
 use self::ring_status::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
 use self::scaling::PlannedSplit;
 use self::status::Report;
@@ -29,8 +30,8 @@ use super::context::{ClusterView, Disk};
 use super::health::report;
 use super::health::report::{Size, sizes};
 use super::host::Host;
-use super::rebalance::plan::{RebalancePlan, compute_plan, quorum_reachable, running};
-use super::rebalance::{metadata_voters, spares, split_policy};
+use super::planner::target::RebalancePlan;
+use super::planner::{Liveness, Snapshot, admission, spares, split_policy};
 use crate::metadata::{Change, Member, State};
 use crate::placement::{Replica, Step};
 use crate::raft::blocking;
@@ -264,9 +265,8 @@ pub(super) async fn manage(
     let change = match request.action {
         Some(manage::Action::Leave(leave)) => {
             let node = NodeId(leave.node);
-            let (state, alive) = (cluster.state(), reachable_members(cluster, timeout).await);
-            let voting = cluster.metadata.group().voters().voters;
-            let checked = spawn_blocking(move || check_leave(&state, &voting, node, &alive));
+            let snapshot = observe_after_dialing(cluster, timeout).await;
+            let checked = spawn_blocking(move || admission::check_leave(&snapshot, node));
             checked.await.map_err(|error| {
                 Error::internal("the plan request was interrupted").because(error)
             })??;
@@ -278,7 +278,7 @@ pub(super) async fn manage(
         Some(manage::Action::Remove(remove)) => {
             let node = NodeId(remove.node);
             if !remove.force {
-                check_removal(cluster, node)?;
+                admission::check_removal(&observe_for_removal(cluster, node, timeout).await, node)?;
             }
             Change::Remove { node }
         }
@@ -302,7 +302,9 @@ pub(super) async fn manage(
             let Rescale { replication_factor, auto_split, split_size } = change.into();
             let state = cluster.state();
             if replication_factor.is_some_and(|it| usize::from(it) < state.replication_factor()) {
-                scaling::check_lower_factor(&state, &reachable_members(cluster, timeout).await)?;
+                let linked =
+                    observe_after_dialing(cluster, timeout).await.reached(Liveness::Linked);
+                scaling::check_lower_factor(&state, &linked)?;
             }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
@@ -338,101 +340,29 @@ pub(super) async fn manage(
     Ok(message::Managed { tuning: json(&state.tuning)?, scaling: json(&state.scaling())? })
 }
 
-/// The reachable members. Dials the others, since a new member may have no link yet, for at most half of `timeout`.
-async fn reachable_members(cluster: &ClusterView, timeout: Duration) -> BTreeSet<NodeId> {
-    let (state, mut reachable_members) = (cluster.state(), cluster.reachable());
-    let missing =
-        state.active().map(|it| &it.node).filter(|node| !reachable_members.contains(node));
-    let dials = missing.map(|node| {
-        let peer = cluster.pool.node(*node);
-        async move { peer.connect(DIAL_TIMEOUT.min(timeout / 2)).await.is_ok().then_some(*node) }
+/// Dials the members without a link, since a new one may have none yet, for at most half of `timeout`.
+async fn observe_after_dialing(cluster: &ClusterView, timeout: Duration) -> Snapshot {
+    let mut snapshot = Snapshot::observe(cluster);
+    let members = snapshot.state.unreplaced().map(|member| member.node);
+    let dials = members.filter(|node| snapshot.liveness(*node) < Liveness::Linked).map(|node| {
+        let peer = cluster.pool.node(node);
+        async move { peer.connect(DIAL_TIMEOUT.min(timeout / 2)).await.is_ok().then_some(node) }
     });
-    let found = futures::future::join_all(dials).await;
-    reachable_members.extend(found.into_iter().flatten());
-    reachable_members
+    let found = futures::future::join_all(Vec::from_iter(dials)).await;
+    snapshot.liveness.extend(found.into_iter().flatten().map(|node| (node, Liveness::Linked)));
+    snapshot
 }
 
-/// Checks that the reachable nodes can take over a member's replicas. Otherwise the leave would never finish, or
-/// would cost a group its quorum.
-///
-/// # Errors
-/// `InvalidArgument` with the reason.
-fn check_leave(
-    state: &State,
-    voting: &BTreeSet<ReplicaId>,
-    node: NodeId,
-    alive: &BTreeSet<NodeId>,
-) -> Result<()> {
-    let others = state.active().filter(|member| member.node != node);
-    let down: Vec<String> = others
-        .filter(|member| !alive.contains(&member.node))
-        .map(|member| member.node.to_string())
-        .collect();
-    // A leave is always allowed if all other members are up, or if it is already in progress.
-    if down.is_empty() || state.members.get(&node).is_none_or(|member| member.leaving) {
-        return Ok(());
+/// Pings `node` if it is only relayed, because a relay is still offered for a moment after a member has stopped.
+async fn observe_for_removal(cluster: &ClusterView, node: NodeId, timeout: Duration) -> Snapshot {
+    let mut snapshot = Snapshot::observe(cluster);
+    if snapshot.liveness(node) == Liveness::Relayed {
+        let timeout = cluster.timers.for_network(DIAL_TIMEOUT).min(timeout / 2);
+        if cluster.pool.node(node).call(message::Ping::default().into(), timeout).await.is_err() {
+            snapshot.liveness.insert(node, Liveness::Down);
+        }
     }
-    // Nodes that are down will eventually be declared dead.
-    let mut projected = state.clone();
-    for member in projected.members.values_mut() {
-        member.dead |= !alive.contains(&member.node);
-        member.leaving |= member.node == node;
-    }
-    spares::assume_promoted(&mut projected);
-    let voters = metadata_voters::choose(&projected, voting);
-    let left =
-        projected.members.values().filter(|m| voters.contains(&m.metadata) && !m.dead).count();
-    let partitions = state.table.iter().map(|(partition, _)| partition);
-    let reason =
-        partitions.zip(RebalancePlan::of(&projected).after()).find_map(|(partition, after)| {
-            let held = state.target_replicas(partition).iter().any(|replica| replica.node == node);
-            let live_replicas = after.iter().filter(|node| alive.contains(node)).count();
-            if !held {
-                None
-            } else if after.contains(&node) {
-                Some("no other node can take its replicas")
-            } else if live_replicas * 2 <= after.len() || !quorum_reachable(state, partition, alive)
-            {
-                Some("a partition would have no majority")
-            } else {
-                None
-            }
-        });
-    let reason = reason.or((left * 2 <= voters.len()).then_some("metadata would have no majority"));
-    match reason {
-        None => Ok(()),
-        Some(reason) => Err(Error::invalid_argument(format!(
-            "the node cannot leave while others are down: {reason}; remove or restart them first"
-        ))
-        .with("node", node)
-        .with("down", down.join(","))),
-    }
-}
-
-/// Checks that a member is down and that no quorum depends on it.
-///
-/// # Errors
-/// `InvalidArgument` with the reason if not.
-fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
-    let (state, mut alive) = (cluster.state(), cluster.reachable());
-    if alive.contains(&node) {
-        return Err(Error::invalid_argument("the node is up; use leave instead of remove")
-            .with("node", node));
-    }
-    alive.retain(|node| state.members.contains_key(node));
-    check_partitions(&state, node, &alive)?;
-    let voters = cluster.metadata.group().voters().voters;
-    let votes =
-        |member: &&Member| alive.contains(&member.node) && voters.contains(&member.metadata);
-    let left = state.members.values().filter(votes).count();
-    if left * 2 <= voters.len() {
-        return Err(Error::invalid_argument("the node is needed: without it the metadata group has no majority; restart the nodes that are down",
-        )
-        .with("node", node)
-        .with("voters", voters.len())
-        .with("reachable", left));
-    }
-    Ok(())
+    snapshot
 }
 
 /// Checks that no partition's quorum depends on a member that an empty node is about to replace.
@@ -440,36 +370,9 @@ fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
 /// # Errors
 /// `InvalidArgument` with the reason if not.
 pub(super) fn check_replacement(cluster: &ClusterView, node: NodeId) -> Result<()> {
-    let (state, mut alive) = (cluster.state(), cluster.reachable());
-    alive.retain(|other| *other != node && state.members.contains_key(other));
-    check_partitions(&state, node, &alive)
-}
-
-/// Checks that every voter set of a partition that includes `node` has a majority among `alive`.
-fn check_partitions(state: &State, node: NodeId, alive: &BTreeSet<NodeId>) -> Result<()> {
-    for (partition, _) in state.table.iter() {
-        for replicas in state.voter_sets(partition) {
-            if replicas.iter().all(|replica| replica.node != node) {
-                continue;
-            }
-            let left = running(state, partition, &replicas, alive);
-            let reason = match left {
-                0 => "it holds the only copy of a partition that is reachable",
-                left if left * 2 <= replicas.len() => {
-                    "without it a partition has no majority of its replicas"
-                }
-                _ => continue,
-            };
-            return Err(Error::invalid_argument(format!(
-                "the node is needed: {reason}; restart the nodes that are down"
-            ))
-            .with("node", node)
-            .with("partition", partition)
-            .with("replicas", replicas.len())
-            .with("reachable", left));
-        }
-    }
-    Ok(())
+    let snapshot = Snapshot::observe(cluster);
+    let others = &snapshot.reached(Liveness::Linked) - &BTreeSet::from([node]);
+    admission::check_partitions(&snapshot.state, node, &others)
 }
 
 #[cfg(test)]

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::availability::list;
 use super::links::Links;
 use crate::metadata::{Member, State};
 use crate::node::context::Core;
+use crate::node::planner::reasons::list;
 use crate::placement::Replica;
 use crate::rpc::message::{Pong, Risks};
 use crate::types::{NodeId, PartitionId, ReplicaId, level};
@@ -118,7 +118,7 @@ pub(super) fn warnings(
     }
     warnings.extend(ignored_leader_zone(state, pongs));
     warnings.extend(missing_revocations(pongs));
-    warnings.extend(state.active().flat_map(|member| member_warnings(member, pongs)));
+    warnings.extend(state.unreplaced().flat_map(|member| member_warnings(member, pongs)));
     warnings
 }
 
@@ -192,7 +192,7 @@ fn no_failure_tolerated(
         return None;
     }
     let mut remedies = Vec::new();
-    if state.active().filter(|member| !member.leaving).count() < 3 {
+    if state.unreplaced().filter(|member| !member.leaving).count() < 3 {
         remedies.push("run at least three nodes");
     }
     if state.scaling().replication_factor < 3 {

@@ -8,7 +8,7 @@ use super::ring_status::Plan;
 use crate::metadata::State;
 use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
-use crate::node::rebalance::{skew, split_policy};
+use crate::node::planner::{skew, split_policy};
 use crate::types::config::Scaling;
 use crate::types::{Error, NodeId, PartitionId, Result};
 

@@ -7,7 +7,7 @@ use super::ring_status::RingStatus;
 use crate::metadata::Member;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
-use crate::node::rebalance::plan::quorum_reachable;
+use crate::node::planner::quorum::Group;
 use crate::raft::Voters;
 use crate::types::PartitionId;
 
@@ -116,7 +116,7 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
     let routable = cluster.routable();
     let led = replicas.iter().filter(|replica| replica.group().leads());
     let led: Vec<Voters> = led.map(|replica| replica.group().voters()).collect();
-    let stuck = |partition: &PartitionId| !quorum_reachable(&state, *partition, &routable);
+    let stuck = |partition: &PartitionId| !Group::of(&state, *partition).has_quorum(&routable);
 
     let status = Status {
         node: cluster.node.to_string(),

@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools;
 
-use super::availability::list;
 use super::links::Links;
 use crate::metadata::State;
+use crate::node::planner::quorum::is_quorum;
+use crate::node::planner::reasons::list;
 use crate::rpc::message::Pong;
 use crate::types::{NodeId, ReplicaId};
 
@@ -68,7 +69,7 @@ pub(super) fn problems(
 /// them may not reach it.
 fn only_relayed_by(state: &State, links: Links, node: NodeId) -> Option<[NodeId; 2]> {
     links.0.get(&node).filter(|pong| pong.relays)?;
-    let others = || state.active().map(|member| member.node).filter(|other| *other != node);
+    let others = || state.unreplaced().map(|member| member.node).filter(|other| *other != node);
     let linked = Vec::from_iter(others().filter(|other| links.are_connected(node, *other)));
     linked.into_iter().array_combinations().find(|&[one, other]| {
         let relays = |via| {
@@ -98,7 +99,7 @@ impl<'a> Quorums<'a> {
         let holders = Vec::from_iter(voters.iter().filter_map(|id| self.holders.get(id).copied()));
         let reaches_quorum = |node: &NodeId| {
             let linked = holders.iter().filter(|holder| self.links.are_connected(*node, **holder));
-            linked.count() * 2 > voters.len()
+            is_quorum(linked.count(), voters.len())
         };
         let relays = self.nodes.iter().filter(|node| self.links.relays(**node));
         holders.iter().chain(relays).any(reaches_quorum)

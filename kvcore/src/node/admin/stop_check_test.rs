@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::rebalance::plan::tests::balanced_cluster;
+use crate::node::planner::target::tests::balanced_cluster;
 use crate::placement::Replica;
 
 /// Members 1 and up, of which the first three vote in the metadata group, and one partition.

@@ -60,7 +60,7 @@ pub(crate) async fn run(
 ) -> Result<message::Upgraded> {
     let state = cluster.state();
     let pongs = cluster.ping_all(message::Ping::default()).await;
-    let members = state.active().map(|member| MemberLevel {
+    let members = state.unreplaced().map(|member| MemberLevel {
         id: member.node.to_string(),
         address: member.address.clone(),
         supported: match member.node == cluster.node {
@@ -97,7 +97,7 @@ async fn raise(cluster: &ClusterView, disk: &Disk, state: &State, timeout: Durat
         cluster.propose(&Change::Remove { node: member.node }, timeout).await?;
         tracing::info!(node = %member.node, "removed a dead member without replicas");
     }
-    let members: Vec<_> = state.active().map(|member| member.node).collect();
+    let members: Vec<_> = state.unreplaced().map(|member| member.node).collect();
     let request = message::PrepareLevel { level: SUPPORTED.into() };
     let others = members.iter().filter(|node| **node != cluster.node);
     let prepared: Vec<_> =

@@ -51,6 +51,7 @@ pub(crate) struct NodeHealth {
     pub(crate) cpu: message::CpuLoad,
     pub(crate) round_trips: Vec<message::RoundTrip>,
     pub(crate) leader_zone: String,
+    pub(crate) blocked: Vec<message::Blocked>,
 }
 
 impl NodeHealth {
@@ -168,18 +169,15 @@ impl ClusterView {
         up
     }
 
-    /// The reachable members that run replicas or hold none, and this node. A node that cannot open its storage is
-    /// reachable too, but does not serve.
-    pub(crate) fn serving(&self) -> BTreeSet<NodeId> {
-        let (state, health) = (self.state(), self.peer_health.lock().clone());
-        let holds = |node: &NodeId| {
-            state.table.iter().any(|(partition, _)| state.hosted(partition, *node).is_some())
-        };
-        let serves =
-            |node: &NodeId| health.get(node).is_some_and(|own| own.replicas > 0 || !holds(node));
-        let mut serving = self.reachable();
-        serving.retain(|node| *node == self.node || serves(node));
-        serving
+    /// Why steps of the metadata leader's latest plan are blocked, the most serious first.
+    pub(crate) fn blocked(&self) -> Vec<message::Blocked> {
+        match self.metadata.group().leader() {
+            Some((_, node)) if node == self.node => self.process.blocked.lock().clone(),
+            Some((_, node)) => {
+                self.peer_health.lock().get(&node).map(|it| it.blocked.clone()).unwrap_or_default()
+            }
+            None => Vec::new(),
+        }
     }
 
     /// The other reachable members whose disks are not full.
@@ -203,7 +201,7 @@ impl ClusterView {
         timeout: Duration,
     ) -> BTreeMap<NodeId, message::Pong> {
         let (state, timeout) = (self.state(), self.timers.for_network(timeout));
-        let others = state.active().map(|member| member.node).filter(|node| *node != self.node);
+        let others = state.unreplaced().map(|member| member.node).filter(|node| *node != self.node);
         let requests = others.map(|node| {
             let response = self.pool.node(node).call(ping.clone().into(), timeout);
             async move { Some((node, response.await.ok()?.try_into().ok()?)) }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::rpc::message;
 use crate::types::config::NodeOptions;
 
 /// The bytes per second that a drain is assumed to reach, also when a partition's replicas all drain at once.
@@ -29,6 +30,8 @@ pub(crate) struct ProcessState {
     pub(crate) leader_zone: String,
     /// A name in `join` also resolves to a node of another cluster.
     pub(crate) sees_other_cluster: AtomicBool,
+    /// On the metadata leader, why steps of its latest plan are blocked.
+    pub(crate) blocked: Mutex<Vec<message::Blocked>>,
     /// The recorded time of the last backup, and since when this node has known it.
     pub(super) backup_seen: Mutex<Option<(u64, Instant)>>,
 }
@@ -45,6 +48,7 @@ impl ProcessState {
             awaits_members: AtomicBool::new(false),
             drain_bytes: options.ephemeral.then_some(drain_bytes),
             sees_other_cluster: AtomicBool::new(false),
+            blocked: Mutex::default(),
             backup_seen: Mutex::default(),
             leader_zone: options.leader_zone.clone().unwrap_or_default(),
             backs_up: options.backup.dir.is_some(),

@@ -36,7 +36,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     loop {
         let state = cluster.state();
         let reachable = cluster.reachable();
-        let gone = state.active().map(|it| &it.node).filter(|node| !reachable.contains(node));
+        let gone = state.unreplaced().map(|it| &it.node).filter(|node| !reachable.contains(node));
         lost = gone
             .map(|node| (*node, lost.get(node).copied().unwrap_or_else(Instant::now)))
             .collect();

@@ -45,6 +45,7 @@ impl From<&message::Pong> for NodeHealth {
             cpu: pong.cpu.unwrap_or_default(),
             round_trips: pong.round_trips.clone(),
             leader_zone: pong.leader_zone.clone(),
+            blocked: pong.blocked.clone(),
             ..NodeHealth::default()
         }
     }

@@ -117,7 +117,7 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
     loop {
         host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
-        let missing = named && state.active().any(|member| !reachable.contains(&member.node));
+        let missing = named && state.unreplaced().any(|member| !reachable.contains(&member.node));
         if !missing && cluster.metadata.group().has_working_leader() {
             pause = MIN_BACKOFF;
             if !named || probed.elapsed() < CHECK_INTERVAL.mul_f64(reachable.len() as f64) {

@@ -20,8 +20,8 @@ use super::{removal, settings};
 use crate::node::admin::availability::{leaderless, under_replicated, unplaced_replicas};
 use crate::node::context::{ClusterView, Core, Departed, Disk};
 use crate::node::host::Host;
-use crate::node::rebalance::metadata_voters;
-use crate::node::rebalance::plan::quorum_reachable;
+use crate::node::planner::quorum::Group;
+use crate::node::planner::{Snapshot, admission, metadata_voters};
 use crate::node::service::dispatch::Handlers;
 use crate::rpc::message;
 use crate::types::{Error, Kind, NodeId, Result};
@@ -119,7 +119,7 @@ impl Readiness {
         // An ordinary election must not make every node unready.
         let recent = |at: Instant| at.elapsed() < 3 * cluster.timers.election_max + PERIOD;
         let ready =
-            unusable.iter().all(|partition| quorum_reachable(&state, *partition, &routable))
+            unusable.iter().all(|partition| Group::of(&state, *partition).has_quorum(&routable))
                 && self.all_available_at.is_some_and(recent);
         let open = !cluster.process.closing.load(Ordering::Relaxed);
         self.handlers.set_ready(open && ready, open && self.any_available_at.is_some_and(recent));
@@ -149,36 +149,9 @@ impl Readiness {
         !self.can_repair(&up)
     }
 
-    /// Whether a group with a quorum lacks a replica or has one that is down or draining, and a member could take it.
     fn can_repair(&self, up: &BTreeSet<NodeId>) -> bool {
-        let (cluster, state, routable) =
-            (&self.cluster, self.cluster.state(), self.cluster.routable());
-        let healthy = |node: NodeId| {
-            up.contains(&node) && state.members.contains_key(&node) && !state.is_draining(node)
-        };
-        let with_space = cluster.peers_with_space();
-        let targets = Vec::from_iter(state.members.values().filter(|it| {
-            it.node == cluster.node
-                || (it.is_active() && up.contains(&it.node) && with_space.contains(&it.node))
-        }));
-        let wanted = state.replication_factor();
-        let partitions = state.table.iter().any(|(id, placed)| {
-            let impaired = placed.replicas.len() < wanted
-                || state.voter_sets(id).iter().flatten().any(|it| !healthy(it.node));
-            // Just after the start, the links to a quorum may still be opening.
-            let has_quorum = || {
-                quorum_reachable(&state, id, &routable) || cluster.process.started.elapsed() < GRACE
-            };
-            impaired
-                && targets.iter().any(|it| placed.replica_on(it.node).is_none())
-                && has_quorum()
-        });
-        let voting = cluster.metadata.group().voters().voters;
-        let voters =
-            state.members.values().filter(|it| voting.contains(&it.metadata) && healthy(it.node));
-        partitions
-            || (targets.iter().any(|it| !voting.contains(&it.metadata))
-                && voters.count() < voting.len())
+        let starting = self.cluster.process.started.elapsed() < GRACE;
+        admission::can_repair(&Snapshot::observe(&self.cluster), up, starting)
     }
 
     async fn has_share(&self) -> Result<bool> {

@@ -43,7 +43,7 @@ pub(super) enum Cause {
 /// The addresses of the other members, and of any further nodes with a link.
 pub(super) fn peers(cluster: &ClusterView) -> Vec<String> {
     let (state, mut nodes) = (cluster.state(), cluster.reachable());
-    nodes.extend(state.active().map(|member| member.node));
+    nodes.extend(state.unreplaced().map(|member| member.node));
     nodes.remove(&cluster.node);
     nodes.into_iter().filter_map(|node| cluster.pool.address(node)).collect()
 }

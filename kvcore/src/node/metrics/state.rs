@@ -66,7 +66,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let machine_dependent = groups.iter().filter_map(|it| it.on_critical_machine(&state)).count();
     #[rustfmt::skip]
     let table = [
-        ("members", count(state.active().count()), "Members of the cluster, without dead ones that hold no replica."),
+        ("members", count(state.unreplaced().count()), "Members of the cluster, without dead ones that hold no replica."),
         ("members_reachable", count(reachable), "Members that this node is connected to, itself included."),
         ("feature_level", Some(state.level.into()), "The cluster's feature level."),
         ("metadata_has_leader", Some(core.cluster.metadata.group().has_working_leader().into()), "Whether this node sees a metadata leader."),

@@ -6,13 +6,11 @@ use std::time::Duration;
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
+use crate::node::planner::timers::{MAX_STALL, MIN_STALL};
 use crate::types::ReplicaId;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// A move may make no progress for the dead node timeout, within these bounds.
-const MIN_STALL: Duration = Duration::from_secs(10);
-const MAX_STALL: Duration = Duration::from_secs(60);
-/// It may take this many times as long while a snapshot is in flight: installing one shows no progress.
+/// A move may stall this many times as long while a snapshot is in flight: installing one shows no progress.
 const INSTALLING: u32 = 10;
 
 /// A new replica's best progress so far. A restarted snapshot does not count as progress.

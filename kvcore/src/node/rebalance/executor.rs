@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use super::leadership::{
     POLL_INTERVAL, TRANSFER_COOLDOWN, Transfers, max_latency_for_move, successors,
 };
-use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
+use crate::node::planner::moves::is_balancing;
 use crate::partition::Replica;
 use crate::placement;
 use crate::raft::Voters;
@@ -261,7 +261,7 @@ fn leadership_lost(replica: &Replica) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::plan::tests::balanced_cluster;
+    use crate::node::planner::target::tests::balanced_cluster;
 
     #[test]
     fn a_move_is_bound_unless_the_membership_change_has_begun() {

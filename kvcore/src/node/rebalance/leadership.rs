@@ -292,7 +292,7 @@ async fn metadata_successor(cluster: &ClusterView, max_latency: Duration) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::plan::tests::balanced_cluster;
+    use crate::node::planner::target::tests::balanced_cluster;
 
     #[test]
     fn a_move_waits_for_a_fast_disk_unless_a_replica_has_to_be_replaced() {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use crate::engine::{BULK_BYTES, PageLimits, keys};
 use crate::node::context::{ClusterView, Counters, Disk};
 use crate::node::host::Host;
+use crate::node::planner::quorum::is_quorum;
+use crate::node::planner::{Liveness, Snapshot};
 use crate::partition::Replica;
 use crate::types::config::NodeOptions;
 use crate::types::rate_limit::transfer_time;
@@ -121,9 +123,13 @@ fn is_corruption(error: &Error) -> bool {
 }
 
 fn is_replaceable(cluster: &ClusterView, replica: &Replica) -> bool {
-    let (state, serving, partition) = (cluster.state(), cluster.serving(), replica.partition());
+    let (state, serving, partition) = (
+        cluster.state(),
+        Snapshot::observe(cluster).reached(Liveness::Serving),
+        replica.partition(),
+    );
     let placed = state.target_replicas(partition);
     let others =
         placed.iter().filter(|other| other.id != replica.id() && serving.contains(&other.node));
-    !state.moves.contains_key(&partition) && others.count() * 2 > placed.len()
+    !state.moves.contains_key(&partition) && is_quorum(others.count(), placed.len())
 }

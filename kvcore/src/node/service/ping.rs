@@ -53,6 +53,7 @@ pub(super) fn pong(
         requests: ping.requests.then(|| requests.totals()),
         log_latency_ms: convert::millis(disk.storage.log_latency()),
         risks: ping.current.then(|| risks::local_risks(core)),
+        blocked: cluster.process.blocked.lock().clone(),
         leaderless: own.leaderless,
         current: if ping.current { checks::current(host, disk) } else { Vec::new() },
         unlinked: disconnected.map(|node| node.0).collect(),

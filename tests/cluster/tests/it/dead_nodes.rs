@@ -84,7 +84,10 @@ fn a_node_that_returns_in_time_keeps_its_replicas() {
         cluster.nodes[3].start();
         cluster.wait_balanced(BALANCE_TIMEOUT);
     }
-    assert_eq!(cluster.ring().unwrap().epoch, epoch, "the metadata is unchanged");
+    assert!(
+        cluster.ring().unwrap().epoch <= epoch + 1,
+        "at most the end of a probation is recorded"
+    );
     let write_log = load.stop();
     write_log.check(&Direct::to(&cluster.nodes[3].address)).unwrap();
 }

@@ -4,21 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::metadata::State;
 use crate::node::context::ClusterView;
+use crate::node::planner::timers;
 use crate::rpc::Probed;
 use crate::types::config::{NodeOptions, is_dns_name};
 use crate::types::{Kind, NodeId, Result};
-
-/// A member that was silent for longer before the drain is not expected back.
-const RECENT: Duration = Duration::from_secs(30);
-/// How long a former member's address counts as stopped. Afterwards it may belong to a new instance.
-const REMEMBERED: Duration = Duration::from_secs(120);
 
 pub(super) struct Absent {
     node: NodeId,
@@ -66,14 +61,15 @@ impl Absent {
         before.retain(|_, seen| {
             // One that is gone without having been marked dead has left, or has another address.
             seen.silent_since.take_if(|_| !seen.dead);
-            now - seen.listed < REMEMBERED
+            now - seen.listed < timers::FORMER_ADDRESS
         });
         self.addresses.append(&mut before);
     }
 
     /// The addresses of the members that may return.
     pub(super) fn silent(&self) -> impl Iterator<Item = &str> {
-        let recent = |since: Instant| self.reference.is_none_or(|at| at < since + RECENT);
+        let recent =
+            |since: Instant| self.reference.is_none_or(|at| at < since + timers::EXPECTED_BACK);
         let silent =
             self.addresses.iter().filter(move |(_, it)| it.silent_since.is_some_and(recent));
         silent.map(|(address, _)| address.as_str())
@@ -120,8 +116,10 @@ impl Absent {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
-    use crate::node::rebalance::plan::tests::{balanced_cluster, member};
+    use crate::node::planner::target::tests::{balanced_cluster, member};
 
     #[test]
     fn a_removed_member_is_awaited_until_it_returns_or_has_long_been_silent() {

@@ -24,9 +24,10 @@ pub(crate) use self::control::Drain;
 pub(super) use self::directory::DirectoryRequests;
 use crate::metadata::{Change, State};
 use crate::node::admin::access;
-use crate::node::admin::availability::list;
 use crate::node::context::{ClusterView, Core, DRAIN_RATE};
 use crate::node::health::report;
+use crate::node::planner::reasons::list;
+use crate::node::planner::timers::{REMOVAL, SHRINK};
 use crate::node::storage::drain_file::DrainStatus;
 use crate::raft::blocking;
 use crate::types::os::warn_of_data_at_risk;
@@ -38,10 +39,6 @@ const IDLE_PERIOD: Duration = Duration::from_millis(500);
 /// How often the last member looks for instances that have yet to start.
 const LOOKUP_PERIOD: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a closing node with nothing to move waits for its leave to commit, and then for its removal.
-const REMOVAL: Duration = Duration::from_secs(3);
-/// The time that is kept for shrinking the groups, apart from copying data.
-const SHRINK_TIME: Duration = Duration::from_secs(7);
 /// The most addresses in a message.
 const LISTED: usize = 5;
 
@@ -132,7 +129,7 @@ async fn follow_requests(core: &Core, drain: &Drain) {
 
 fn time_to_shrink(core: &Core) -> Duration {
     let bytes = report::local_health(&core.cluster, &core.host, &core.disk).bytes;
-    core.cluster.timers.for_network(SHRINK_TIME) + Duration::from_secs(bytes / DRAIN_RATE)
+    core.cluster.timers.for_network(SHRINK) + Duration::from_secs(bytes / DRAIN_RATE)
 }
 
 /// Returns whether the node is known to stay. The change is proposed in any case, since a leave may still be in flight.
@@ -251,8 +248,15 @@ fn obstacle(cluster: &ClusterView, absent: &Absent) -> String {
     } else if cluster.peer_health.lock().values().any(|it| it.full || it.stalled) {
         "another member's disk is full or has stalled; see `distkv health`".into()
     } else {
-        "the cluster may still need this node; check the other members, or raise drain_timeout"
-            .into()
+        let blocked = cluster
+            .blocked()
+            .into_iter()
+            .next()
+            .map(|it| format!(". The planner reports: {}", it.reason));
+        format!(
+            "the cluster may still need this node; check the other members, or raise drain_timeout{}",
+            blocked.unwrap_or_default()
+        )
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn gather<T: DeserializeOwned>(
     action: Action,
     timeout: Duration,
 ) -> Result<(Vec<T>, Coverage)> {
-    let members = Vec::from_iter(core.cluster.state().active().map(|member| member.node));
+    let members = Vec::from_iter(core.cluster.state().unreplaced().map(|member| member.node));
     let calls = members
         .iter()
         .map(|node| query_member(core, *node, action.clone(), timeout.mul_f32(MEMBERS_SHARE)));

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::quorum_reachable;
+use super::quorum::Group;
+use super::reasons::Reason;
 use crate::metadata::{Member, State};
 use crate::placement::Step;
 use crate::types::{NodeId, PartitionId};
@@ -13,6 +14,8 @@ const EVACUATION_MOVES: u32 = 4;
 /// The remaining capacity of each reachable node for incoming replicas.
 pub(crate) struct MoveCapacity {
     remaining: BTreeMap<NodeId, NodeCapacity>,
+    /// The nodes that get no replica for now, and why.
+    excluded: BTreeMap<NodeId, Reason>,
     sizes: BTreeMap<PartitionId, u64>,
 }
 
@@ -26,20 +29,23 @@ impl MoveCapacity {
     /// Starts from each node's free space and the configured move limit, and subtracts the moves in flight.
     pub(crate) fn new(
         state: &State,
-        reachable: &BTreeSet<NodeId>,
+        serving: &BTreeSet<NodeId>,
         free_space: &BTreeMap<NodeId, Option<u64>>,
         sizes: BTreeMap<PartitionId, u64>,
     ) -> MoveCapacity {
         let least = if state.is_evacuating() { EVACUATION_MOVES } else { 1 };
         let moves = state.tuning.moves_per_node.max(least) as usize;
-        let remaining = free_space
-            .iter()
-            .map(|(node, free_bytes)| (*node, NodeCapacity { moves, free_bytes: *free_bytes }));
-        let mut capacity = MoveCapacity { remaining: remaining.collect(), sizes };
+        let remaining = free_space.iter().map(|(node, free_bytes)| {
+            // One that does not serve may be starting its first replica.
+            let moves = if serving.contains(node) { moves } else { 0 };
+            (*node, NodeCapacity { moves, free_bytes: *free_bytes })
+        });
+        let mut capacity =
+            MoveCapacity { remaining: remaining.collect(), excluded: BTreeMap::new(), sizes };
         for (partition, step) in &state.moves {
             // A move without a quorum cannot finish, so it uses no capacity.
             if let Some(incoming) =
-                step.add.filter(|_| quorum_reachable(state, *partition, reachable))
+                step.add.filter(|_| Group::of(state, *partition).has_quorum(serving))
             {
                 capacity.reserve(incoming.node, *partition);
             }
@@ -47,16 +53,18 @@ impl MoveCapacity {
         capacity
     }
 
-    /// Chooses the node for a step's new replica and reserves capacity there. If the planned node lacks space and the
-    /// step is a repair, it falls back to the least loaded node with space, preferably in an unused zone.
-    pub(crate) fn assign(&mut self, state: &State, step: &Step) -> Option<NodeId> {
-        let (wanted, partition) = (step.add?, step.partition);
-        if self.try_reserve(wanted, partition) {
-            return Some(wanted);
-        }
-        let stays = |node: NodeId| state.is_active(node);
-        if self.fits(wanted, partition) != Some(false) || step.remove.is_some_and(stays) {
-            return None;
+    pub(super) fn excluding(self, excluded: BTreeMap<NodeId, Reason>) -> MoveCapacity {
+        MoveCapacity { excluded, ..self }
+    }
+
+    /// Chooses the node for a step's new replica, if it has one, and reserves capacity there. If the planned node is excluded
+    /// or lacks space and the step is a repair, it falls back to the least loaded node with space, preferably in an unused zone.
+    pub(super) fn assign(&mut self, state: &State, step: &Step) -> Result<Option<NodeId>, Reason> {
+        let (Some(wanted), partition) = (step.add, step.partition) else { return Ok(None) };
+        let Err(reason) = self.try_reserve(wanted, partition) else { return Ok(Some(wanted)) };
+        let unusable = reason == Reason::NoSpace || self.excluded.contains_key(&wanted);
+        if !unusable || step.remove.is_some_and(|node| state.is_active(node)) {
+            return Err(reason);
         }
         let held = state.target_replicas(partition);
         let holds = |node: NodeId| held.iter().any(|replica| replica.node == node);
@@ -69,10 +77,7 @@ impl MoveCapacity {
             (zone(node).is_some_and(|zone| zones.contains(zone)), machine)
         };
         let mut free: Vec<&Member> = state.storing().collect();
-        free.retain(|member| {
-            let (node, known) = (member.node, self.remaining.contains_key(&member.node));
-            known && !holds(node) && self.fits(node, partition) == Some(true)
-        });
+        free.retain(|it| !holds(it.node) && self.check_fit(it.node, partition).is_ok());
         // Prefer an unused zone or machine even if its nodes are busy now.
         let least = free.iter().map(|member| shared(member.node)).min();
         free.retain(|member| Some(shared(member.node)) == least);
@@ -80,25 +85,32 @@ impl MoveCapacity {
             let held = state.table.replicas_on(member.node) as u64;
             (held * 1_000_000 / u64::from(member.weight_milli.max(1)), member.node)
         });
-        free.into_iter().map(|member| member.node).find(|node| self.try_reserve(*node, partition))
+        let otherwise = if free.is_empty() { reason } else { Reason::Busy };
+        let found = free.into_iter().find(|it| self.try_reserve(it.node, partition).is_ok());
+        found.map(|member| Some(member.node)).ok_or(otherwise)
     }
 
-    /// Reserves capacity for a replica, and returns whether there was enough.
-    fn try_reserve(&mut self, node: NodeId, partition: PartitionId) -> bool {
-        let free = self.remaining.get(&node).is_some_and(|node_capacity| node_capacity.moves > 0);
-        let fits = free && self.fits(node, partition) == Some(true);
-        if fits {
-            self.reserve(node, partition);
+    /// Reserves capacity for a replica, if there is enough.
+    fn try_reserve(&mut self, node: NodeId, partition: PartitionId) -> Result<(), Reason> {
+        if self.check_fit(node, partition)?.moves == 0 {
+            return Err(Reason::Busy);
         }
-        fits
+        self.reserve(node, partition);
+        Ok(())
     }
 
-    /// Whether a partition fits on a node's disk; `None` if its size is unknown. Always true for an unreachable node.
-    fn fits(&self, node: NodeId, partition: PartitionId) -> Option<bool> {
-        match self.remaining.get(&node).and_then(|node_capacity| node_capacity.free_bytes) {
-            None => Some(true),
-            Some(0) => Some(false),
-            Some(free_bytes) => self.sizes.get(&partition).map(|size| free_bytes > *size),
+    /// The capacity of a node that could take a partition, apart from its limit on moves.
+    fn check_fit(&self, node: NodeId, partition: PartitionId) -> Result<&NodeCapacity, Reason> {
+        if let Some(reason) = self.excluded.get(&node) {
+            return Err(*reason);
+        }
+        let capacity = self.remaining.get(&node).ok_or(Reason::TargetSilent)?;
+        match (capacity.free_bytes, self.sizes.get(&partition)) {
+            (Some(1..), None) => Err(Reason::UnknownSize),
+            (Some(free_bytes), size) if size.is_none_or(|size| free_bytes <= *size) => {
+                Err(Reason::NoSpace)
+            }
+            _ => Ok(capacity),
         }
     }
 

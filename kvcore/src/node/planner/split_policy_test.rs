@@ -1,6 +1,8 @@
+use std::time::Duration;
+
 use super::*;
 use crate::metadata::Member;
-use crate::node::rebalance::plan::tests::new_member;
+use crate::node::planner::target::tests::new_member;
 use crate::placement::{Replica, Table};
 use crate::types::ReplicaId;
 use crate::types::config::Rescale;

@@ -1,15 +1,29 @@
 //! Chooses up to five members as voters of the metadata group, spread across zones and machines. All others are
 //! learners, so they have the cluster metadata and can replace a voter that dies or leaves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use itertools::Itertools;
 
-use super::leadership::has_slow_log;
-use super::plan::{drains_wait, on_probation};
+use super::Snapshot;
+use super::quorum::is_quorum;
+use super::reasons::Reason;
 use crate::metadata::{Member, State};
-use crate::node::context::{ClusterView, NodeHealth};
-use crate::types::{Bug, NodeId, ReplicaId, Result, injected};
+use crate::placement::Replica;
+use crate::types::{Bug, NodeId, ReplicaId, injected};
+
+/// A change of the metadata group's own membership or leader.
+#[derive(Debug)]
+pub(crate) enum VoterStep {
+    AddLearner(Replica),
+    RemoveLearners(BTreeSet<ReplicaId>),
+    Change(BTreeSet<ReplicaId>),
+    /// Transfers leadership first: a leader that demoted itself could not finish the change. It is `optional` if all voters stay.
+    Transfer {
+        to: Replica,
+        optional: bool,
+    },
+}
 
 /// The number of voters, given the live members and the dead voters. Dead voters never displace live members. With two
 /// live members one dead voter is kept: dropping it gains nothing, and after its return the group tolerates a failure.
@@ -129,68 +143,56 @@ fn candidates<'a>(
     (members, count)
 }
 
-/// On the metadata leader, takes one step towards the target membership.
-pub(crate) async fn reconcile(
-    cluster: &ClusterView,
-    health: &BTreeMap<NodeId, NodeHealth>,
-) -> Result<()> {
-    let state = cluster.state();
-    let group = cluster.metadata.group();
-    let Some(term) = group.leads_in() else { return Ok(()) };
-    let now = group.voters();
-    for member in state.members.values() {
-        if !now.voters.contains(&member.metadata) && !now.learners.contains(&member.metadata) {
-            return group.add_learner(member.metadata, member.node).await;
-        }
+/// The metadata leader's next step towards the target membership, or why it has to wait.
+pub(super) fn next_step(snapshot: &Snapshot) -> Result<Option<VoterStep>, Reason> {
+    let Snapshot { state, metadata: now, .. } = snapshot;
+    let members = || state.members.values().map(|it| Replica { id: it.metadata, node: it.node });
+    let known = |id| now.voters.contains(&id) || now.learners.contains(&id);
+    if let Some(learner) = members().find(|it| !known(it.id)) {
+        return Ok(Some(VoterStep::AddLearner(learner)));
     }
-    let mut voters = wanted(&state, &now.voters, &cluster.up(), &on_probation(&state, health));
+    let stale = &now.learners - &members().map(|it| it.id).collect();
+    match next_change(snapshot) {
+        Ok(None) | Err(_) if !stale.is_empty() => Ok(Some(VoterStep::RemoveLearners(stale))),
+        step => step,
+    }
+}
+
+fn next_change(snapshot: &Snapshot) -> Result<Option<VoterStep>, Reason> {
+    let Snapshot { state, metadata: now, health, caught_up, .. } = snapshot;
+    let mut voters = wanted(state, &now.voters, &snapshot.dependable(), &snapshot.on_probation());
     // A spare is about to be promoted, a new member to connect, or a silent one to return.
-    let expected =
-        if drains_wait(&state, &now.voters, health) { 3 } else { state.replication_factor() };
-    let premature = !now.joint && voters.len() < now.voters.len().min(expected).min(3);
-    let stalled = cluster.stalled_peers();
-    let is_ready = |id: &ReplicaId| {
-        group.is_caught_up(*id)
-            && !state.members.values().any(|it| it.metadata == *id && stalled.contains(&it.node))
-    };
-    let caught_up = voters.difference(&now.voters).all(is_ready);
-    // The change needs a quorum of the new voters at once. Without it nothing could commit, not even a rollback.
-    if (now.joint || voters != now.voters) && !premature && caught_up && group.has_majority(&voters)
+    let expected = if snapshot.drains_wait() { 3 } else { state.replication_factor() };
+    if !now.joint && (voters == now.voters || voters.len() < now.voters.len().min(expected).min(3))
     {
-        if !voters.contains(&group.tag().replica) {
-            // Transfer leadership first: a leader that demoted itself could not finish the change.
-            let failed_recently = |id: &ReplicaId| {
-                let member = state.members.values().find(|it| it.metadata == *id);
-                member.is_some_and(|it| !cluster.leader_backoff.lock().allows(it.node))
-            };
-            let target = voters
-                .intersection(&now.voters)
-                .copied()
-                .filter(is_ready)
-                .min_by_key(failed_recently);
-            if let Some(target) = target {
-                let staying =
-                    |id| state.members.values().find(|it| it.metadata == id && it.is_active());
-                let optional = !now.joint && now.voters.iter().all(|id| staying(*id).is_some());
-                if optional
-                    && let Some(next) = staying(target)
-                    && has_slow_log(cluster, next.node).await
-                {
-                    return Ok(());
-                }
-                return group.transfer_leadership(target).await;
-            }
-            voters.insert(group.tag().replica);
+        return Ok(None);
+    }
+    let member = |id: &ReplicaId| state.members.values().find(|it| it.metadata == *id);
+    let is_ready = |it: &&Member| {
+        caught_up.contains(&it.metadata) && !health.get(&it.node).is_some_and(|it| it.stalled)
+    };
+    // The change needs a quorum of the new voters at once. Without it nothing could commit, not even a rollback.
+    if !voters.difference(&now.voters).all(|id| member(id).filter(is_ready).is_some())
+        || !is_quorum(voters.intersection(caught_up).count(), voters.len())
+    {
+        return Err(Reason::VotersBehind);
+    }
+    if !voters.contains(&snapshot.replica) {
+        let ready = voters.intersection(&now.voters).filter_map(member).filter(is_ready);
+        if let Some(next) = ready.min_by_key(|it| snapshot.recently_failed.contains(&it.node)) {
+            let stays = |id| member(id).is_some_and(Member::is_active);
+            let to = Replica { id: next.metadata, node: next.node };
+            return Ok(Some(VoterStep::Transfer {
+                to,
+                optional: !now.joint && now.voters.iter().all(stays),
+            }));
         }
-        // Demoted voters remain learners while they are members.
-        return group.change_voters(&voters, true, term).await;
+        voters.insert(snapshot.replica);
     }
-    let members: BTreeSet<ReplicaId> = state.members.values().map(|m| m.metadata).collect();
-    let stale_learners: BTreeSet<ReplicaId> = now.learners.difference(&members).copied().collect();
-    if !stale_learners.is_empty() {
-        return group.remove_learners(&stale_learners).await;
+    match now.joint || voters != now.voters {
+        true => Ok(Some(VoterStep::Change(voters))),
+        false => Err(Reason::VotersBehind),
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::node::rebalance::plan::tests::{balanced_cluster, member};
+use crate::node::planner::target::tests::{balanced_cluster, member};
 
 /// Members 1 to 3 hold 100 bytes each, and 4 to 6 are spares. All have run for an hour.
 fn cluster() -> (State, BTreeMap<NodeId, NodeHealth>) {

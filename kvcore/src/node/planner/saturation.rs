@@ -3,9 +3,6 @@
 //! A split cannot be undone and makes every call more expensive, so it needs both a saturated leader and an idle core.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-use tokio::time::Instant;
 
 use super::leader_location::Avoided;
 use super::skew::MIN_RATE;
@@ -21,37 +18,22 @@ const SATURATED: u32 = 85;
 const APPLY_SATURATED: u32 = 50;
 /// The utilization up to which a node can take more work.
 const UNSATURATED: u32 = 60;
-/// How long saturation must last.
-const SUSTAINED: Duration = Duration::from_secs(30);
 
-/// When each partition became saturated.
-#[derive(Default)]
-pub(super) struct Saturation(BTreeMap<PartitionId, Instant>);
-
-impl Saturation {
-    /// Records the current load, and returns the partitions to split.
-    pub(super) fn update(
-        &mut self,
-        state: &State,
-        sizes: &BTreeMap<PartitionId, Size>,
-        health: &BTreeMap<NodeId, NodeHealth>,
-        avoided: &Avoided,
-    ) -> Vec<PartitionId> {
-        let layout = &state.table.layout;
-        let settled = state.moves.is_empty() && state.scale.splits.is_empty();
-        let enabled = layout.auto && state.scaling().auto_split && settled;
-        // A node has no more worker threads than a default cluster has partitions.
-        let wide = layout
-            .leaves()
-            .filter(|id| enabled && layout.divisor(*id) < limits::DEFAULT_PARTITIONS);
-        let saturated = wide.filter(|id| {
-            !state.scale.requested.contains(id) && would_gain(state, *id, sizes, health, avoided)
-        });
-        self.0 = saturated
-            .map(|id| (id, self.0.get(&id).copied().unwrap_or_else(Instant::now)))
-            .collect();
-        self.0.iter().filter(|(_, since)| since.elapsed() >= SUSTAINED).map(|(id, _)| *id).collect()
-    }
+/// The partitions that would gain from a split now.
+pub(super) fn saturated(
+    state: &State,
+    sizes: &BTreeMap<PartitionId, Size>,
+    health: &BTreeMap<NodeId, NodeHealth>,
+    avoided: &Avoided,
+) -> Vec<PartitionId> {
+    let layout = &state.table.layout;
+    let settled = state.moves.is_empty() && state.scale.splits.is_empty();
+    let enabled = layout.auto && state.scaling().auto_split && settled;
+    // A node has no more worker threads than a default cluster has partitions.
+    let wide =
+        layout.leaves().filter(|id| enabled && layout.divisor(*id) < limits::DEFAULT_PARTITIONS);
+    let unrequested = wide.filter(|id| !state.scale.requested.contains(id));
+    unrequested.filter(|id| would_gain(state, *id, sizes, health, avoided)).collect()
 }
 
 fn would_gain(
@@ -82,11 +64,11 @@ fn would_gain(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::split_policy::tests::auto_cluster;
+    use crate::node::planner::split_policy::tests::auto_cluster;
     use crate::rpc::message::CpuLoad;
 
     /// The splits if node 1 leads partitions with these request rates, and the nodes are this busy.
-    async fn splits(
+    fn splits(
         state: &State,
         rates: &[u64],
         apply_percent: u32,
@@ -100,15 +82,12 @@ mod tests {
             cpu: CpuLoad { busy_percent, idle_core },
             ..NodeHealth::default()
         });
-        let (health, mut saturation) =
-            ((1..).map(NodeId).zip(reports).collect(), Saturation::default());
-        assert_eq!(saturation.update(state, &sizes, &health, &Avoided::new()), []);
-        tokio::time::advance(SUSTAINED).await;
-        saturation.update(state, &sizes, &health, &Avoided::new()).len()
+        let health = (1..).map(NodeId).zip(reports).collect();
+        saturated(state, &sizes, &health, &Avoided::new()).len()
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_split_needs_a_saturated_leader_and_somewhere_to_run() {
+    #[test]
+    fn a_split_needs_a_saturated_leader_and_somewhere_to_run() {
         for (apply, busy, idle_core, expected, case) in [
             (5, [95, 20, 20], true, 1, "idle followers"),
             (5, [95, 20, 20], false, 0, "the nodes share busy cores"),
@@ -117,16 +96,16 @@ mod tests {
             (80, [25, 15, 15], true, 1, "apply takes one of many cores"),
             (52, [58, 55, 55], true, 0, "there is one worker"),
         ] {
-            let count = splits(&auto_cluster(3), &[9000], apply, busy, idle_core).await;
+            let count = splits(&auto_cluster(3), &[9000], apply, busy, idle_core);
             assert_eq!(count, expected, "{case}");
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_hot_key_causes_only_one_split() {
+    #[test]
+    fn a_hot_key_causes_only_one_split() {
         let mut state = auto_cluster(3);
         state.assume_split(PartitionId(0));
-        assert_eq!(splits(&state, &[9000, 300], 5, [95, 20, 20], true).await, 0);
-        assert_eq!(splits(&state, &[5000, 4000], 5, [95, 20, 20], true).await, 2);
+        assert_eq!(splits(&state, &[9000, 300], 5, [95, 20, 20], true), 0);
+        assert_eq!(splits(&state, &[5000, 4000], 5, [95, 20, 20], true), 2);
     }
 }

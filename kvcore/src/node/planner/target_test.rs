@@ -1,6 +1,10 @@
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::metadata::Member;
-use crate::placement::{Assignment, Table};
+use crate::node::planner::moves::check_risk;
+use crate::node::planner::quorum::Group;
+use crate::placement::{Assignment, Replica, Table};
 use crate::types::ReplicaId;
 use crate::types::config::ClusterConfig;
 
@@ -54,11 +58,11 @@ fn a_lower_factor_drops_no_working_copy_while_another_is_unreachable() {
     let mut state = balanced_cluster(3, 1);
     let drop = |node| Step { partition: PartitionId(0), add: None, remove: Some(NodeId(node)) };
     let (two, all) = (BTreeSet::from([1, 2].map(NodeId)), BTreeSet::from([1, 2, 3].map(NodeId)));
-    assert!(endangers_quorum(&state, &drop(1), &two, &BTreeSet::new()));
-    assert!(!endangers_quorum(&state, &drop(3), &two, &BTreeSet::new()));
-    assert!(!endangers_quorum(&state, &drop(1), &all, &BTreeSet::new()));
+    assert!(check_risk(&state, &drop(1), &two, &BTreeSet::new()).is_err());
+    assert!(check_risk(&state, &drop(3), &two, &BTreeSet::new()).is_ok());
+    assert!(check_risk(&state, &drop(1), &all, &BTreeSet::new()).is_ok());
     member(&mut state, 1).leaving = true;
-    assert!(!endangers_quorum(&state, &drop(1), &two, &BTreeSet::new()));
+    assert!(check_risk(&state, &drop(1), &two, &BTreeSet::new()).is_ok());
 }
 
 #[test]
@@ -120,7 +124,7 @@ fn a_bound_move_needs_a_quorum_of_both_memberships() {
     let step = crate::metadata::Move { add, remove: Some(placed[0]), lost: false };
     state.moves.insert(p, step);
     let with = |state: &State, nodes: &[NodeId]| {
-        quorum_reachable(state, p, &nodes.iter().copied().collect())
+        Group::of(state, p).has_quorum(&nodes.iter().copied().collect())
     };
     assert!(with(&state, &[a, b]) && with(&state, &[b, c]) && !with(&state, &[c, d]));
     state.bound.insert(p, state.epoch());
@@ -129,30 +133,14 @@ fn a_bound_move_needs_a_quorum_of_both_memberships() {
 }
 
 #[test]
-fn no_member_is_marked_dead_in_a_mass_failure() {
-    let mut state = balanced_cluster(5, 16);
-    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
-    let marked = |state: &State, unreachable: &[u64], overdue: &[u64]| {
-        members_to_mark_dead(state, &nodes(unreachable), &nodes(overdue), 0)
-    };
-    assert_eq!(marked(&state, &[1, 2], &[1]), (vec![NodeId(1)], false));
-    assert_eq!(marked(&state, &[1, 2, 3], &[1]), (vec![], true), "three of five");
-    assert_eq!(marked(&state, &[1, 2, 3], &[]), (vec![], false), "none is overdue");
-    // A member that is already dead does not count as newly unreachable.
-    member(&mut state, 1).dead = true;
-    assert_eq!(marked(&state, &[1, 2], &[1, 2]), (vec![NodeId(2)], false));
-    assert_eq!(marked(&state, &[1, 2, 3], &[2]), (vec![], true), "two of four");
-}
-
-#[test]
 fn balancing_keeps_members_on_probation_a_minority_but_a_repair_does_not_wait() {
     let mut state = balanced_cluster(3, 1);
     let (up, new) = ((1..=4).map(NodeId).collect(), BTreeSet::from([3, 4].map(NodeId)));
     let from =
         |node| Step { partition: PartitionId(0), add: Some(NodeId(4)), remove: Some(NodeId(node)) };
-    assert!(endangers_quorum(&state, &from(1), &up, &new));
-    assert!(endangers_quorum(&state, &from(3), &up, &new), "both vote while 3 leads");
-    assert!(!endangers_quorum(&state, &from(3), &up, &BTreeSet::from([NodeId(4)])));
+    assert!(check_risk(&state, &from(1), &up, &new).is_err());
+    assert!(check_risk(&state, &from(3), &up, &new).is_err(), "both vote while 3 leads");
+    assert!(check_risk(&state, &from(3), &up, &BTreeSet::from([NodeId(4)])).is_ok());
     member(&mut state, 1).leaving = true;
-    assert!(!endangers_quorum(&state, &from(1), &up, &new));
+    assert!(check_risk(&state, &from(1), &up, &new).is_ok());
 }

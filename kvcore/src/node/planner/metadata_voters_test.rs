@@ -5,11 +5,11 @@ use tokio::time::Instant;
 use super::*;
 use crate::metadata::Change;
 use crate::node::Node;
-use crate::node::rebalance::plan::tests::new_member;
+use crate::node::planner::target::tests::new_member;
 use crate::node::service::dispatch::tests::start_node;
 use crate::rpc::message::{self, reply, request};
 use crate::types::config::Retune;
-use crate::types::{Kind, PartitionId};
+use crate::types::{Kind, PartitionId, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -161,7 +161,7 @@ async fn the_cluster_stays_available_when_a_node_leaves_while_another_is_down() 
 
 #[test]
 fn the_voters_survive_the_loss_of_any_machine() {
-    let mut state = crate::node::rebalance::plan::tests::balanced_cluster(5, 1);
+    let mut state = crate::node::planner::target::tests::balanced_cluster(5, 1);
     state.members.values_mut().for_each(|it| it.metadata = ReplicaId(it.node.0));
     for (machines, voters) in [([1, 1, 1, 2, 3], &[1, 4, 5][..]), ([1; 5], &[1, 2, 3, 4, 5])] {
         state.machines = (1..).map(NodeId).zip(machines).collect();

@@ -1,9 +1,11 @@
 //! Decides which partitions split, and when. Pure functions of the metadata and the nodes' reports.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use crate::metadata::State;
+use super::reasons::Reason;
+use super::saturation::saturated;
+use super::{Round, Snapshot, timers};
+use crate::metadata::{Change, State};
 use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
 use crate::types::{Layout, NodeId, PartitionId, level, limits};
@@ -12,8 +14,6 @@ use crate::types::{Layout, NodeId, PartitionId, level, limits};
 const PER_NODE: usize = 2;
 /// A split was ineffective if one half is this many times as large as the other.
 const UNEVEN: u64 = 4;
-/// How long a node must have run to count in an `auto` cluster, unless the dead node timeout is shorter.
-const AUTO_UPTIME: Duration = Duration::from_secs(300);
 const MIB: u64 = 1024 * 1024;
 
 /// The reason that a split is blocked.
@@ -23,6 +23,40 @@ pub(crate) struct Blocker {
     pub(crate) text: String,
     /// Whether the cause is a lack of space, which does not resolve itself.
     pub(crate) space: bool,
+}
+
+/// Requests the splits that load calls for, and begins those that are wanted and possible.
+pub(super) fn begin(round: &mut Round) {
+    let (state, Round { snapshot, memory, .. }) = (round.state(), &mut *round);
+    let (layout, now) = (&state.table.layout, snapshot.now);
+    memory.splitting.retain(|id, seen| layout.is_leaf(*id) && now - *seen < timers::BACKOFF);
+    memory.splitting.extend(state.scale.splits.keys().map(|id| (*id, now)));
+    let saturated = saturated(&state, &snapshot.sizes, &snapshot.health, &memory.avoided);
+    memory.saturated.update(saturated.iter().copied(), now);
+    for partition in saturated {
+        if round.memory.saturated.at_least(partition, timers::SATURATION) {
+            let message = "requested a split, because the partition's leader is saturated";
+            round.propose(Change::RequestSplit { partition }, message);
+        }
+    }
+    for (partition, cause) in wanted(&state, &round.snapshot.sizes) {
+        let Snapshot { state, sizes, health, .. } = &round.snapshot;
+        match blocker(state, partition, sizes.get(&partition), health) {
+            Some(it) if it.space => round.block(Reason::NoSpaceToSplit, partition),
+            // `distkv partitions` shows the other causes.
+            Some(_) => {}
+            // Its last split was cancelled.
+            None if round.memory.splitting.contains_key(&partition) => {}
+            None => {
+                let message = match cause {
+                    "size" => "splitting a partition because of its size",
+                    "nodes" => "splitting a partition because of the number of nodes",
+                    _ => "splitting a partition on request",
+                };
+                round.propose(Change::BeginSplit { partition }, message);
+            }
+        }
+    }
 }
 
 /// The leaves that should split and have not begun to, with the reason: `requested`, `size` or `nodes`. The widest first.
@@ -99,7 +133,7 @@ pub(crate) fn blocker(
     }
     let Some(size) = size else { return waiting("the partition's size is not known yet".into()) };
     let uptime = match state.table.layout.auto {
-        true => AUTO_UPTIME.min(state.tuning.dead_node_timeout()),
+        true => timers::AUTO_UPTIME.min(state.tuning.dead_node_timeout()),
         false => state.tuning.probation(),
     };
     let counts = |report: &NodeHealth| report.uptime.is_none_or(|it| it >= uptime);

@@ -5,12 +5,24 @@ use std::collections::BTreeMap;
 
 use itertools::Itertools;
 
+use super::Round;
 use crate::metadata::{Change, Member, Role, State};
 use crate::node::context::NodeHealth;
 use crate::types::NodeId;
 
+/// Promotes or demotes ephemeral members.
+pub(super) fn assign_roles(round: &mut Round) {
+    // Bounded, because the reports do not change meanwhile.
+    for _ in 0..round.snapshot.state.scaling().replication_factor {
+        let Some(change) = next_change(&round.snapshot.state, &round.snapshot.health) else {
+            break;
+        };
+        round.propose(change, "changed the role of an ephemeral member");
+    }
+}
+
 /// The next change of a role, if one is due. `health` has the reachable nodes.
-pub(super) fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<Change> {
+fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<Change> {
     if state.ephemeral.roles.is_empty() {
         return None;
     }

@@ -89,8 +89,8 @@ fn near(times: &[(NodeId, Option<Duration>)], preferred: Option<NodeId>) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::rebalance::plan::RebalancePlan;
-    use crate::node::rebalance::split_policy::tests::auto_cluster;
+    use crate::node::planner::split_policy::tests::auto_cluster;
+    use crate::node::planner::target::RebalancePlan;
     use crate::rpc::message::RoundTrip;
 
     /// Eight partitions on three nodes, each in a zone of its own.

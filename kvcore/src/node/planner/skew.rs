@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::leader_location::Avoided;
+use super::{Round, timers};
 use crate::metadata::{Change, State};
 use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
@@ -15,8 +16,32 @@ use crate::types::{NodeId, PartitionId};
 const MIN_BYTES: u64 = 64 * 1024 * 1024;
 pub(crate) const MIN_RATE: u64 = 200;
 
+/// Exchanges replicas or leaders between nodes whose load stays uneven, if nothing else is to be done.
+pub(super) fn even_out(round: &mut Round) {
+    let (state, Round { snapshot, memory, .. }) = (round.state(), &mut *round);
+    let idle = memory.balanced == Some(state.epoch()) && state.scale.splits.is_empty();
+    let unsettled = state.unreplaced().any(|member| memory.silent.contains(member.node))
+        || !snapshot.on_probation().is_empty();
+    if !idle || state.tuning.paused || unsettled || state.members.len() < 2 {
+        memory.skewed = [0; 2];
+        return;
+    }
+    if memory.compared.is_some_and(|at| snapshot.now - at < timers::COMPARISON) {
+        return;
+    }
+    memory.compared = Some(snapshot.now);
+    let exchanges = exchanges(&state, &snapshot.sizes, &snapshot.health, &memory.avoided);
+    let due = exchanges.into_iter().zip(&mut memory.skewed).find_map(|(changes, skewed)| {
+        *skewed = if changes.is_empty() { 0 } else { *skewed + 1 };
+        (*skewed >= timers::COMPARISONS).then_some(changes)
+    });
+    for change in due.unwrap_or_default() {
+        round.propose(change, "evening out the load of the nodes");
+    }
+}
+
 /// The changes that would even out the bytes and the request rates. Each is empty if they are even enough.
-pub(crate) fn exchanges(
+fn exchanges(
     state: &State,
     sizes: &BTreeMap<PartitionId, Size>,
     health: &BTreeMap<NodeId, NodeHealth>,

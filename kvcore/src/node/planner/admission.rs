@@ -1,0 +1,153 @@
+//! Whether a member may leave, be removed or be replaced, and whether a new one must wait for a repair.
+
+use std::collections::BTreeSet;
+
+use itertools::Itertools;
+
+use super::quorum::Group;
+use super::target::RebalancePlan;
+use super::{Liveness, Snapshot, metadata_voters, spares};
+use crate::metadata::State;
+use crate::types::{Error, NodeId, ReplicaId, Result};
+
+/// Checks that the linked nodes can take over a member's replicas. Otherwise the leave would never finish, or would cost a
+/// group its quorum.
+///
+/// # Errors
+/// `InvalidArgument` with the reason.
+pub(crate) fn check_leave(snapshot: &Snapshot, node: NodeId) -> Result<()> {
+    let (state, linked) = (&*snapshot.state, snapshot.reached(Liveness::Linked));
+    let others = state.unreplaced().map(|member| member.node).filter(|other| *other != node);
+    let down = others.filter(|other| !linked.contains(other)).join(",");
+    // A leave is always allowed if all other members are up, or if it is already in progress.
+    if down.is_empty() || state.members.get(&node).is_none_or(|member| member.leaving) {
+        return Ok(());
+    }
+    // Nodes that are down will eventually be declared dead.
+    let mut projected = state.clone();
+    for member in projected.members.values_mut() {
+        member.dead |= !linked.contains(&member.node);
+        member.leaving |= member.node == node;
+    }
+    spares::assume_promoted(&mut projected);
+    let target = RebalancePlan::of(&projected);
+    let reason = target.partitions.iter().zip(target.after()).find_map(|(&partition, after)| {
+        if state.target_replicas(partition).iter().all(|replica| replica.node != node) {
+            None
+        } else if after.contains(&node) {
+            Some("no other node can take its replicas")
+        } else {
+            let groups = [Group::of(state, partition), Group::on(after)];
+            let lost = groups.iter().any(|group| !group.has_quorum(&linked));
+            lost.then_some("a partition would have no majority")
+        }
+    });
+    let voters = metadata_voters::choose(&projected, &snapshot.metadata.voters);
+    let working = projected.members.values().filter(|it| !it.dead).map(|it| it.node).collect();
+    let lost = !Group::metadata(&projected, &voters).has_quorum(&working);
+    match reason.or(lost.then_some("metadata would have no majority")) {
+        None => Ok(()),
+        Some(reason) => Err(Error::invalid_argument(format!(
+            "the node cannot leave while others are down: {reason}; remove or restart them first"
+        ))
+        .with("node", node)
+        .with("down", down)),
+    }
+}
+
+/// Checks that a member is down and that no quorum depends on it.
+///
+/// # Errors
+/// `InvalidArgument` with the reason if not.
+pub(crate) fn check_removal(snapshot: &Snapshot, node: NodeId) -> Result<()> {
+    if snapshot.liveness(node) != Liveness::Down {
+        return Err(Error::invalid_argument("the node is up; use leave instead of remove")
+            .with("node", node));
+    }
+    let linked = snapshot.reached(Liveness::Linked);
+    check_groups(&snapshot.state, &snapshot.metadata.voters, node, &linked)
+}
+
+/// Checks that the metadata group with these `voters`, and the partitions of `node`, have quorums among the `working` nodes.
+///
+/// # Errors
+/// `InvalidArgument` with the reason if not.
+pub(crate) fn check_groups(
+    state: &State,
+    voters: &BTreeSet<ReplicaId>,
+    node: NodeId,
+    working: &BTreeSet<NodeId>,
+) -> Result<()> {
+    check_partitions(state, node, working)?;
+    let Some((left, voters)) = Group::metadata(state, voters).shortfall(working) else {
+        return Ok(());
+    };
+    let message = "the node is needed: without it the metadata group has no majority; restart the nodes that are down";
+    Err(Error::invalid_argument(message)
+        .with("node", node)
+        .with("voters", voters)
+        .with("reachable", left))
+}
+
+/// Checks that every partition in which `node` may vote has a quorum among the `working` nodes.
+///
+/// # Errors
+/// `InvalidArgument` with the reason if not.
+pub(crate) fn check_partitions(
+    state: &State,
+    node: NodeId,
+    working: &BTreeSet<NodeId>,
+) -> Result<()> {
+    for (partition, _) in state.table.iter() {
+        if state.voter_sets(partition).iter().flatten().any(|replica| replica.node == node)
+            && let Some((left, replicas)) = Group::of(state, partition).shortfall(working)
+        {
+            let reason = match left {
+                0 => "it holds the only copy of a partition that is reachable",
+                _ => "without it a partition has no majority of its replicas",
+            };
+            return Err(Error::invalid_argument(format!(
+                "the node is needed: {reason}; restart the nodes that are down"
+            ))
+            .with("node", node)
+            .with("partition", partition)
+            .with("replicas", replicas)
+            .with("reachable", left));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a group with a quorum lacks a replica or has one that is draining or not `up`, and a member could take it. While
+/// the observer is `starting`, the links to a quorum may still be opening.
+pub(crate) fn can_repair(snapshot: &Snapshot, up: &BTreeSet<NodeId>, starting: bool) -> bool {
+    let (state, routable) = (&*snapshot.state, snapshot.reached(Liveness::Relayed));
+    let healthy =
+        |node| up.contains(&node) && state.members.contains_key(&node) && !state.is_draining(node);
+    let has_space = |node| {
+        snapshot.liveness(node) >= Liveness::Linked
+            && !snapshot.health.get(&node).is_some_and(|it| it.full)
+    };
+    let targets = Vec::from_iter(state.members.values().filter(|it| {
+        it.node == snapshot.observer
+            || (it.is_active() && up.contains(&it.node) && has_space(it.node))
+    }));
+    let wanted = state.replication_factor();
+    let partitions = state.table.iter().any(|(id, placed)| {
+        let impaired = placed.replicas.len() < wanted
+            || state.voter_sets(id).iter().flatten().any(|it| !healthy(it.node));
+        impaired
+            && targets.iter().any(|it| placed.replica_on(it.node).is_none())
+            && (starting || Group::of(state, id).has_quorum(&routable))
+    });
+    let voting = &snapshot.metadata.voters;
+    let voters =
+        state.members.values().filter(|it| voting.contains(&it.metadata) && healthy(it.node));
+    partitions
+        || (targets.iter().any(|it| !voting.contains(&it.metadata))
+            && voters.count() < voting.len())
+}
+
+#[cfg(test)]
+#[path = "admission_test.rs"]
+mod tests;

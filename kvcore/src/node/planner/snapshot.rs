@@ -1,0 +1,125 @@
+//! What a node knows of the cluster at one instant. [`Snapshot::observe`] is the planner's only access to a running node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use itertools::Itertools;
+use tokio::time::Instant;
+
+use crate::metadata::State;
+use crate::node::context::{ClusterView, NodeHealth};
+use crate::node::health::report::Size;
+use crate::raft::Voters;
+use crate::types::config::Timers;
+use crate::types::{Bug, NodeId, PartitionId, ReplicaId, injected};
+
+/// How well the observer reaches a member, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Liveness {
+    Down,
+    /// Another member has reported a link to it. That is still the case for a moment after it has stopped.
+    Relayed,
+    /// It has a link, but has not reported yet or runs none of its replicas, as when it cannot open its storage.
+    Linked,
+    Serving,
+}
+
+/// The input of the planner and of the checks in `admission`.
+#[derive(Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) state: Arc<State>,
+    /// The observing node, and its replica of the metadata group.
+    pub(crate) observer: NodeId,
+    pub(crate) replica: ReplicaId,
+    pub(crate) liveness: BTreeMap<NodeId, Liveness>,
+    /// The reports of the linked members.
+    pub(crate) health: BTreeMap<NodeId, NodeHealth>,
+    pub(crate) sizes: BTreeMap<PartitionId, Size>,
+    /// The metadata group's membership, and on its leader the replicas that could commit.
+    pub(crate) metadata: Voters,
+    pub(crate) caught_up: BTreeSet<ReplicaId>,
+    /// The members that failed too recently to be given leadership.
+    pub(crate) recently_failed: BTreeSet<NodeId>,
+    pub(crate) timers: Timers,
+    pub(crate) now: Instant,
+}
+
+impl Snapshot {
+    /// Observes the other members. Only [`plan`](super::plan) also needs the observer's own report and the sizes.
+    pub(crate) fn observe(cluster: &ClusterView) -> Snapshot {
+        let (state, linked, group) =
+            (cluster.state(), cluster.reachable(), cluster.metadata.group());
+        let mut health = cluster.peer_health.lock().clone();
+        health.retain(|node, _| linked.contains(node));
+        let hosts = |node| state.table.iter().any(|(id, _)| state.hosted(id, node).is_some());
+        let serves = |node| health.get(&node).is_some_and(|it| it.replicas > 0 || !hosts(node));
+        let liveness = |node: NodeId| match linked.contains(&node) {
+            true if node == cluster.node || serves(node) => Liveness::Serving,
+            true => Liveness::Linked,
+            false if cluster.pool.node(node).is_relayed() => Liveness::Relayed,
+            false => Liveness::Down,
+        };
+        let (members, replica) = (|| state.members.keys().copied(), group.tag().replica);
+        let replicas = state.members.values().map(|member| member.metadata);
+        Snapshot {
+            observer: cluster.node,
+            replica,
+            liveness: members().map(|node| (node, liveness(node))).collect(),
+            sizes: BTreeMap::new(),
+            metadata: group.voters(),
+            caught_up: replicas.filter(|id| group.is_caught_up(*id)).chain([replica]).collect(),
+            recently_failed: members()
+                .filter(|it| !cluster.leader_backoff.lock().allows(*it))
+                .collect(),
+            timers: cluster.timers.clone(),
+            now: Instant::now(),
+            health,
+            state,
+        }
+    }
+
+    pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
+        self.liveness.get(&node).copied().unwrap_or(Liveness::Down)
+    }
+
+    /// The members that are reached at least so well.
+    pub(crate) fn reached(&self, least: Liveness) -> BTreeSet<NodeId> {
+        self.liveness.iter().filter(|(_, it)| **it >= least).map(|(node, _)| *node).collect()
+    }
+
+    /// The members that an optional change may count on: they are linked, and not closing.
+    pub(super) fn dependable(&self) -> BTreeSet<NodeId> {
+        let mut linked = self.reached(Liveness::Linked);
+        linked
+            .retain(|it| *it == self.observer || !self.health.get(it).is_some_and(|it| it.closing));
+        linked
+    }
+
+    /// A member's free disk space; `None` if it has no disk or has not reported.
+    pub(super) fn free_bytes(&self, node: NodeId) -> Option<u64> {
+        self.health.get(&node).and_then(|it| if it.full { Some(0) } else { it.free_bytes })
+    }
+
+    /// The storing members that have started recently, or may have. The cluster's first `replication_factor` are exempt.
+    pub(super) fn on_probation(&self) -> BTreeSet<NodeId> {
+        let state = &self.state;
+        let first = state.replication_factor().saturating_sub(state.removed.len());
+        let later = state.members.values().sorted_by_key(|member| member.metadata).skip(first);
+        let storing =
+            later.filter(|it| it.is_active() && !state.is_spare(it.node)).map(|it| it.node);
+        let is_new = |node: &NodeId| self.health.get(node).is_none_or(|it| it.is_new(state));
+        storing.filter(|node| is_new(node) && !injected(Bug::NoProbation)).collect()
+    }
+
+    /// Whether no group may shrink yet, because all that drain can still wait for members that have gone silent.
+    pub(super) fn drains_wait(&self) -> bool {
+        let state = &self.state;
+        let draining = state.members.values().filter(|it| {
+            state.is_draining(it.node)
+                && (state.holds(it.node) || self.metadata.voters.contains(&it.metadata))
+        });
+        let waits =
+            draining.filter_map(|member| Some(self.health.get(&member.node)?.awaits_members));
+        waits.min() == Some(true) && !injected(Bug::EarlyShrink)
+    }
+}
