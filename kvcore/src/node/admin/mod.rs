@@ -42,6 +42,8 @@ use crate::types::config::{Rescale, Retune};
 use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Long enough for the other node to test its links and its disk.
+const RELAYED_PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum hypothetical nodes in a plan request.
 const MAX_PLANNED_NODES: usize = 1000;
 /// Approximate fixed cost of a move.
@@ -357,8 +359,10 @@ async fn observe_after_dialing(cluster: &ClusterView, timeout: Duration) -> Snap
 async fn observe_for_removal(cluster: &ClusterView, node: NodeId, timeout: Duration) -> Snapshot {
     let mut snapshot = Snapshot::observe(cluster);
     if snapshot.liveness(node) == Liveness::Relayed {
-        let timeout = cluster.timers.for_network(DIAL_TIMEOUT).min(timeout / 2);
-        if cluster.pool.node(node).call(message::Ping::default().into(), timeout).await.is_err() {
+        let timeout = cluster.timers.for_network(RELAYED_PING_TIMEOUT).min(timeout / 2);
+        // No other ping is relayed.
+        let ping = message::Ping { links: true, ..message::Ping::default() };
+        if cluster.pool.node(node).call(ping.into(), timeout).await.is_err() {
             snapshot.liveness.insert(node, Liveness::Down);
         }
     }
