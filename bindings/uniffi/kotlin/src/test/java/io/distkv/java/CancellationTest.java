@@ -15,7 +15,6 @@ import org.junit.jupiter.api.io.TempDir;
 
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -42,8 +41,7 @@ class CancellationTest extends NodeFixture {
                         });
         Thread thread = new Thread(task);
         thread.start();
-        var parked = List.of(Thread.State.WAITING, Thread.State.TIMED_WAITING);
-        eventually(() -> parked.contains(thread.getState()) || task.isDone());
+        eventually(() -> thread.getState() == Thread.State.WAITING || task.isDone());
         thread.interrupt();
         assertTrue(task.get(), "the interrupt status was lost");
     }
@@ -79,6 +77,16 @@ class CancellationTest extends NodeFixture {
                 assertInstanceOf(Cancelled.class, error.getCause());
             }
             assertFree.run();
+        }
+    }
+
+    @Test
+    void aLongPollEndsAfterItsTime() {
+        try (var watch = db.watch("unchanged")) {
+            var wait = Duration.ofMillis(2500);
+            long start = System.nanoTime();
+            assertEquals(null, watch.poll(wait));
+            assertTrue(System.nanoTime() - start >= wait.toNanos());
         }
     }
 
