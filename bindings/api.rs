@@ -45,6 +45,7 @@ struct PartitionStatus;
 struct SplitStatus;
 struct ScalingStatus;
 struct PlannedSplit;
+#[added = "blocked"]
 struct ScalingPlan;
 
 #[by_hand = "swift"]

@@ -3814,8 +3814,9 @@ distkv_future *distkv_client_split_async(const distkv_client *client,
  * @note Give the settings with distkv_options_set_target_replication_factor, _auto_split and _split_size.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"epoch", "moves": [{"partition", "from", "to", "bytes"}], "bytes",
- * "seconds", "nodes": [{"id", "now", "then"}], "splits": [{"partition", "into", "reason", "bytes"}]} (later
- * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * "seconds", "nodes": [{"id", "now", "then"}], "splits": [{"partition", "into", "reason", "bytes"}], "blocked"}
+ * (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_plan_scaling_json(const distkv_client *client,

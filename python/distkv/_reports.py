@@ -267,6 +267,16 @@ class ScalingPlan(Plan):
 
     splits: tuple[PlannedSplit, ...]
     """The splits that have not begun, parents before their children."""
+    blocked: tuple[str, ...] = field(default=(), compare=False)
+    """Why repairs, moves or splits of the actual cluster do not begin now, one sentence each, the most serious
+    first."""
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            # Pickles of earlier releases lack the last fields. Python 3.11.2 would replace a `__setstate__`.
+            defaults = {one.name: one.default for one in fields(self) if not one.compare}
+            return defaults[name] if name in defaults else object.__getattribute__(self, name)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

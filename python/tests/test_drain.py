@@ -1,5 +1,6 @@
 """Drains that do not wait for a close, and that use their time limit."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -117,3 +118,22 @@ def test_groups_shrink_in_time_if_a_silent_spare_does_not_return(service):
     assert ("leaving", 0) in states(nodes[2].client())
     cluster_of(service.serve(3, "--ephemeral", "--join", service.address(0), disk=4))
     together(distkv.Node.close, nodes)
+
+
+@pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP])
+def test_a_drain_just_after_a_failure_leaves_no_group_that_needs_the_failed_member(service, failure):
+    db = first(service)
+    draining = service.node(1, ephemeral=True, join=[service.address(0)], bootstrap_expect=None, drain_timeout="120s")
+    failing = service.serve(2, "--ephemeral", "--join", service.address(0))
+    cluster_of(failing)
+    until(lambda: replicas(db) == [4, 4, 4] and db.health())
+    failing.send_signal(failure)
+    os.waitid(os.P_PID, failing.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
+    with ThreadPoolExecutor() as pool:
+        closing = pool.submit(draining.close)
+        until(lambda: "dead" in [it.state for it in db.members()])
+        for n in 3, 4:
+            service.node(n, ephemeral=True, join=[service.address(0)], bootstrap_expect=None)
+        closing.result()
+    until(lambda: replicas(db) == [4, 4, 4] and db.health())
+    assert is_whole(db)

@@ -582,7 +582,7 @@ impl ClientHandle {
         change: ScalingChange,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
-    ) -> Result<ScalingPlan, CallError> {
+    ) -> Result<ScalingPlanFields, CallError> {
         let start = || {
             let with = with.into_iter().map(Into::into).collect();
             let without = without.iter().map(|id| id.parse()).collect::<api::Result<_>>()?;
@@ -1188,16 +1188,23 @@ impl Export<PlannedSplit> for api::PlannedSplit {
 
 /// A rebalance plan with the splits that it assumes.
 #[derive(Clone, Debug, uniffi::Record)]
-pub struct ScalingPlan {
+pub struct ScalingPlanFields {
     /// The moves after the splits.
     pub plan: Plan,
     /// The splits that have not begun, parents before their children.
     pub splits: Vec<PlannedSplit>,
+    /// Why repairs, moves or splits of the actual cluster do not begin now, one sentence each, the most serious
+    /// first.
+    pub blocked: Vec<String>,
 }
 
-impl Export<ScalingPlan> for api::ScalingPlan {
-    fn export(self) -> ScalingPlan {
-        ScalingPlan { plan: self.plan.export(), splits: self.splits.export() }
+impl Export<ScalingPlanFields> for api::ScalingPlan {
+    fn export(self) -> ScalingPlanFields {
+        ScalingPlanFields {
+            plan: self.plan.export(),
+            splits: self.splits.export(),
+            blocked: self.blocked.export(),
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::types::key_groups::{Declaration, Rules};
 use crate::types::{NodeId, PartitionId, ReplicaId};
 
 /// One member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Its id.
     pub node: NodeId,

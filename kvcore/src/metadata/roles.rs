@@ -1,9 +1,11 @@
 //! Which members are ephemeral, and which of those are spares. From feature level 11 on.
 
+use std::collections::BTreeSet;
+
 use super::change::Decision;
 use super::records::{Member, Role};
 use super::state::{State, refused};
-use crate::types::{Kind, NodeId};
+use crate::types::{Kind, NodeId, ReplicaId, level};
 
 /// How many removed ephemeral members are remembered. Every deploy adds some, and every change writes them all.
 const MAX_REMOVED: usize = 1024;
@@ -17,6 +19,19 @@ impl State {
     /// Whether a member is a spare.
     pub fn is_spare(&self, node: NodeId) -> bool {
         self.ephemeral.roles.get(&node) == Some(&Role::Spare)
+    }
+
+    /// Whether a node is a spare that holds no replica.
+    pub(crate) fn is_empty_spare(&self, node: NodeId) -> bool {
+        self.is_spare(node) && !self.holds(node)
+    }
+
+    /// The spares that do not watch each other: those without a replica that are not `voting` in the metadata group.
+    /// Earlier feature levels expect a link between any two members.
+    pub(crate) fn unused_spares(&self, voting: &BTreeSet<ReplicaId>) -> BTreeSet<NodeId> {
+        let members = self.members.values().filter(|_| self.level >= level::ATTRIBUTES);
+        let learners = members.filter(|it| !voting.contains(&it.metadata)).map(|it| it.node);
+        learners.filter(|node| self.is_empty_spare(*node)).collect()
     }
 
     /// Whether a node is an ephemeral member that is leaving.

@@ -111,6 +111,16 @@ impl State {
         self.members.get(&node).is_some_and(Member::is_active)
     }
 
+    /// The members' replicas of the metadata group, voters and learners.
+    pub(crate) fn metadata_replicas(&self) -> impl Iterator<Item = Replica> {
+        self.members.values().map(|member| Replica { id: member.metadata, node: member.node })
+    }
+
+    /// The member that has this replica of the metadata group.
+    pub(crate) fn metadata_member(&self, replica: ReplicaId) -> Option<&Member> {
+        self.members.values().find(|member| member.metadata == replica)
+    }
+
     /// Whether two members are known to run on the same machine.
     pub(crate) fn share_machine(&self, one: NodeId, other: NodeId) -> bool {
         self.machines.get(&one).is_some_and(|machine| self.machines.get(&other) == Some(machine))

@@ -58,7 +58,7 @@ pub(super) struct Host {
     pub(super) reads: ReadPools,
     pub(super) expiry: Arc<ExpiryLimit>,
     pub(super) local_reads: LocalReadMetrics,
-    confirmer: Confirmer,
+    pub(super) confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// The replicas that run but do not serve. They stay here until they have stopped, because the task that stops them
     /// may be cancelled.

@@ -10,7 +10,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     spawn_blocking(work).await.unwrap_or_else(|error| {
-        Err(Error::internal("a file I/O task panicked or was cancelled").because(error))
+        Err(Error::internal("a blocking task panicked or was cancelled").because(error))
     })
 }
 

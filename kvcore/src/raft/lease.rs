@@ -149,7 +149,11 @@ impl Lease {
     }
 
     pub(super) fn has_applied(&self, index: u64) -> bool {
-        self.state.read().applied.is_some_and(|applied| applied.index >= index)
+        self.applied().is_some_and(|applied| applied >= index)
+    }
+
+    pub(super) fn applied(&self) -> Option<u64> {
+        Some(self.state.read().applied?.index)
     }
 
     /// Records the commit index and the latest membership index of a message, before it is sent.
@@ -230,6 +234,11 @@ impl Lease {
         Published::from_metrics(metrics)
             .filter(|leader| leader.term == term)
             .is_some_and(|leader| self.state.read().confirms(leader, |sent| sent >= since))
+    }
+
+    /// Whether `replica` has acknowledged a request that was sent at or after `since`.
+    pub(super) fn acked_since(&self, replica: u64, since: Instant) -> bool {
+        self.state.read().acks.iter().any(|(by, sent)| *by == replica && *sent >= since)
     }
 
     /// Whether the replica leads and a quorum has responded within [`duration`](Lease::duration). With long

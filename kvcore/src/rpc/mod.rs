@@ -65,6 +65,7 @@ pub use link::handshake::{Identity, Probed};
 pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;
+pub(crate) use pool::{slots::RelaysTo, spares::Spares};
 pub use security::{Certificates, HostKey, HostKeys, Security};
 
 // Released names.

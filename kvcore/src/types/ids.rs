@@ -102,6 +102,14 @@ impl GroupId {
         }
     }
 
+    /// The partition, unless this is the metadata group.
+    pub(crate) fn partition(self) -> Option<PartitionId> {
+        match self {
+            GroupId::Metadata => None,
+            GroupId::Partition(partition) => Some(partition),
+        }
+    }
+
     /// The group with that number, if the number is valid.
     pub fn from_number(number: u32) -> Option<GroupId> {
         if number == Self::METADATA {

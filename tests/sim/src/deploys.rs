@@ -35,7 +35,7 @@ const FOR_ALL: [Event; 5] = [
     ("crash loop of a replacement", Service::crash_loop),
     ("restart in place", Service::restart),
 ];
-const FOR_EPHEMERAL: [Event; 7] = [
+const FOR_EPHEMERAL: [Event; 8] = [
     ("blue-green", Service::blue_green),
     ("scale out and in", Service::scale),
     ("kill during a drain", Service::kill_during_drain),
@@ -43,6 +43,7 @@ const FOR_EPHEMERAL: [Event; 7] = [
     ("pause or cut during drains", Service::interrupted_drains),
     ("kill after a drain among silent members", Service::kill_after_silence),
     ("deletion of all instances", Service::delete_all),
+    ("drain just after a kill", Service::drain_after_kill),
 ];
 
 /// The names of all events.
@@ -299,6 +300,17 @@ impl Service {
         self.terminate(0);
         self.pause();
         self.running.remove(self.random.random_range(0..4)).wipe();
+        Ok(())
+    }
+
+    /// There is no spare, so the groups must not shrink to the survivor and the dead member.
+    fn drain_after_kill(&mut self) -> Outcome {
+        self.running.shuffle(&mut self.random);
+        self.running.remove(0).wipe();
+        thread::sleep(Duration::from_millis(self.random.random_range(0..300)));
+        self.terminate(0);
+        thread::sleep(Duration::from_secs(3));
+        self.add(2);
         Ok(())
     }
 

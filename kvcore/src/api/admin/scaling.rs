@@ -65,7 +65,7 @@ impl Client {
                 true => Vec::new(),
                 false => node::parse(require_field(&planned.splits)?)?,
             };
-            Ok(ScalingPlan { plan: node::parse(&planned.json)?, splits })
+            Ok(ScalingPlan { plan: node::parse(&planned.json)?, splits, blocked: planned.blocked })
         })
     }
 

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use super::ring_status::{json, parse};
 use crate::metadata::Change;
 use crate::node::context::ClusterView;
-use crate::raft::Group;
 use crate::rpc::message;
 use crate::types::config::NodeOptions;
 use crate::types::{Error, GroupId, Kind, Result, access, level};
@@ -75,13 +74,6 @@ pub(crate) fn check_current(cluster: &ClusterView) -> Result<()> {
     ))
 }
 
-/// Answers a ReadIndex request as the metadata leader.
-pub(crate) async fn read_index(group: &Group) -> Result<u64> {
-    let index = group.read_index().await?;
-    group.announce_commit(index);
-    Ok(index)
-}
-
 /// Waits until this node has applied all metadata that was committed before the call.
 pub(crate) async fn sync(cluster: &ClusterView) -> Result<()> {
     let (started, group) = (Instant::now(), cluster.metadata.group());
@@ -92,7 +84,7 @@ pub(crate) async fn sync(cluster: &ClusterView) -> Result<()> {
             let reply = cluster.pool.node(node).call(request.into(), timeout).await?;
             message::ReadIndexed::try_from(reply)?.index
         }
-        _ => read_index(&group).await?,
+        _ => group.confirmed_index(&cluster.confirmer).await?,
     };
     group.applied(index, timeout).await?;
     let mut confirmed = cluster.policy_confirmed.lock();

@@ -8,13 +8,12 @@ use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::planner::quorum::Group;
 use crate::node::planner::target::RebalancePlan;
-use crate::tasks::spawn_blocking;
-use crate::types::{Error, NodeId, PartitionId, Result};
+use crate::raft::blocking;
+use crate::types::{NodeId, PartitionId, Result};
 
 /// Runs [`RebalancePlan::of`] on a blocking thread, since it is slow with many nodes and partitions.
 pub(super) async fn compute_plan(state: Arc<State>) -> Result<RebalancePlan> {
-    let planned = spawn_blocking(move || RebalancePlan::of(&state)).await;
-    planned.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
+    blocking(move || Ok(RebalancePlan::of(&state))).await
 }
 
 /// The partitions with fewer replicas than the cluster could give them.
@@ -37,19 +36,17 @@ pub(crate) async fn unplaced_replicas(state: Arc<State>, node: NodeId) -> Result
 
 /// The partitions that are unavailable through this node. Without a local voter, it uses the hosts' health reports.
 pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId> {
-    let (state, routable, reports) =
-        (cluster.state(), cluster.routable(), cluster.peer_health.lock().clone());
+    let (state, routable) = (cluster.state(), cluster.routable());
     let unusable = state.table.iter().filter(|(id, placed)| {
         let has_leader = match host.replica(*id).filter(|replica| replica.group().votes()) {
             Some(replica) => {
                 replica.group().has_working_leader()
                     && replica.group().leader().is_some_and(|(_, node)| routable.contains(&node))
             }
-            None => placed
-                .replicas
-                .iter()
-                .filter_map(|holder| reports.get(&holder.node))
-                .any(|report| !report.leaderless.contains(&id.0.into())),
+            None => placed.replicas.iter().any(|holder| {
+                let reports = cluster.peer_health.lock();
+                reports.get(&holder.node).is_some_and(|it| !it.leaderless.contains(&id.0.into()))
+            }),
         };
         !has_leader || !Group::of(&state, *id).has_quorum(&routable)
     });

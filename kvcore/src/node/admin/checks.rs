@@ -2,25 +2,26 @@
 //!
 //! Both query all members each time. A replica counts only if its own node reports it as up to date.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use futures::future::OptionFuture;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::availability::under_replicated;
-use super::links::{self, Links};
+use super::links::Links;
 use super::{risks, stop_check};
 use crate::metadata::State;
-use crate::node::context::{Core, Disk};
+use crate::node::context::{ClusterView, Core, Disk, Reports};
 use crate::node::health::report;
 use crate::node::host::Host;
 use crate::node::planner::reasons::list;
 use crate::node::planner::{admission, metadata_voters};
 use crate::raft::Group;
-use crate::rpc::{convert, message};
+use crate::rpc::convert;
+use crate::rpc::message::{self, Pong};
 use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
 
 /// A check with less time left is not forwarded. Each hop halves the timeout, which bounds forwarding loops.
@@ -57,7 +58,7 @@ impl From<message::Checked> for HealthReport {
 /// Builds the check's reply, adding warnings. Any user may read it, so it contains no key prefix.
 fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> message::Checked {
     let Core { cluster, quotas, .. } = core;
-    let (state, skew, mut warnings) = (cluster.state(), cluster.clock_skew(), Vec::new());
+    let (state, skew, mut warnings) = (cluster.state(), *cluster.clock_skew.lock(), Vec::new());
     if skew > SKEW_WARNING {
         warnings.push(format!(
             "the nodes' clocks differ by {} s; synchronize them, because from 300 s on nodes refuse to connect",
@@ -89,15 +90,20 @@ pub(crate) fn current(host: &Host, disk: &Disk) -> Vec<u64> {
 }
 
 /// Updates a report for a stop check, by testing this node's links and its disk.
-pub(crate) async fn with_probe_results(core: &Core, mut pong: message::Pong) -> message::Pong {
+pub(crate) async fn with_probe_results(core: &Core, mut pong: Pong) -> Pong {
     let limit = core.cluster.timers.for_network(SYNC_TIMEOUT);
-    let (disconnected, synced) =
-        tokio::join!(links::disconnected_members(&core.cluster), syncs_in_time(&core.disk, limit));
-    pong.unlinked = disconnected;
+    let (pongs, synced) =
+        tokio::join!(core.cluster.ping_watched(), syncs_in_time(&core.disk, limit));
+    pong.unlinked = unanswered(&core.cluster, &pongs);
     if !synced {
         pong.current.clear();
     }
     pong
+}
+
+fn unanswered(cluster: &ClusterView, pongs: &Reports) -> Vec<u64> {
+    let silent = |node: &&NodeId| **node != cluster.node && !pongs.contains_key(node);
+    cluster.state().members.keys().filter(silent).map(|node| node.0).collect()
 }
 
 /// Whether the log completes a write in time. An idle node would not have noticed that its disk hangs.
@@ -126,13 +132,12 @@ pub(crate) async fn check(
     timeout: Duration,
 ) -> Result<message::Checked> {
     let Core { cluster, host, disk, .. } = core;
-    // With a stalled disk, the local metadata replica may be out of date.
-    if disk.is_stalled() {
-        let healthy =
-            cluster.peer_health.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
+    // With a stalled disk, the local metadata replica may be out of date. A spare would have to dial most members.
+    if disk.is_stalled() || cluster.pool.is_spare() {
+        let healthy = cluster.reporting(|it| !it.stalled && !it.closing && it.linked.is_empty());
         let request = message::Check { without: without.map(|node| node.0) };
-        if let Some(node) = healthy.filter(|_| timeout >= MIN_FORWARD_TIMEOUT)
-            && let Ok(reply) = cluster.pool.node(node).call(request.into(), timeout / 2).await
+        if let Some(node) = healthy.first().filter(|_| timeout >= MIN_FORWARD_TIMEOUT)
+            && let Ok(reply) = cluster.pool.node(*node).call(request.into(), timeout / 2).await
         {
             return message::Checked::try_from(reply);
         }
@@ -165,19 +170,15 @@ pub(crate) async fn check(
             None => describe_unresponsive(&state, &voting, &pongs, member.node),
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
-            Some(message::Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => {
-                &format!(
-                    "holds {}, but a drain may move only {} in time; raise drain_timeout and the grace period, or add instances",
-                    ByteSize(*bytes),
-                    ByteSize(*limit)
-                )
-            }
-            Some(message::Pong { risks: Some(risks), .. }) if !risks.failing_tasks.is_empty() => {
-                &format!(
-                    "has tasks that keep panicking ({}); restart it, and report the errors in its log",
-                    risks.failing_tasks.join(", ")
-                )
-            }
+            Some(Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => &format!(
+                "holds {}, but a drain may move only {} in time; raise drain_timeout and the grace period, or add instances",
+                ByteSize(*bytes),
+                ByteSize(*limit)
+            ),
+            Some(Pong { risks: Some(risks), .. }) if !risks.failing_tasks.is_empty() => &format!(
+                "has tasks that keep panicking ({}); restart it, and report the errors in its log",
+                risks.failing_tasks.join(", ")
+            ),
             Some(_) => continue,
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));
@@ -210,53 +211,29 @@ pub(crate) async fn check(
 }
 
 /// Collects reports from the reachable members and this node. With `test`, each first probes its links and disk.
-async fn collect_reports(core: &Core, test: bool) -> BTreeMap<NodeId, message::Pong> {
-    let cluster = &core.cluster;
-    let (mut pongs, own) = match test {
-        true => {
-            tokio::join!(links::probe_members(cluster), with_probe_results(core, own_report(core)))
-        }
-        false => {
-            let ping = message::Ping { current: true, ..message::Ping::default() };
-            let (pongs, state) = (cluster.ping_all(ping).await, cluster.state());
-            let others = state.members.keys().filter(|node| **node != cluster.node);
-            let disconnected =
-                others.filter(|node| !pongs.contains_key(node)).map(|it| it.0).collect();
-            (pongs, message::Pong { unlinked: disconnected, ..own_report(core) })
-        }
-    };
-    let state = cluster.state();
-    for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
-        pong.current = assumed_current(&state, *node, pong);
-    }
-    pongs.insert(cluster.node, own);
-    pongs
-}
-
-/// The fields of this node's ping reply that the checks need, except for links.
-fn own_report(core: &Core) -> message::Pong {
+async fn collect_reports(core: &Core, test: bool) -> Reports {
     let Core { cluster, host, disk, .. } = core;
-    let own = report::local_health(cluster, host, disk);
-    message::Pong {
-        full: own.full,
-        stalled: own.stalled,
+    let own = |unlinked| Pong {
         current: current(host, disk),
-        bytes: own.bytes,
-        closing: own.closing,
-        drain_bytes: own.drain_bytes,
-        backs_up: cluster.process.backs_up,
-        sees_other_cluster: cluster.process.sees_other_cluster.load(Ordering::Relaxed),
-        relays: true,
         risks: Some(risks::local_risks(core)),
-        ..message::Pong::default()
+        unlinked,
+        ..report::local_health(cluster, host, disk)
+    };
+    let all = cluster.ping_all(message::Ping { current: true, links: test, ..Default::default() });
+    let probe = OptionFuture::from(test.then(|| with_probe_results(core, own(Vec::new()))));
+    let (mut pongs, probed) = tokio::join!(all, probe);
+    for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
+        pong.current = assumed_current(&cluster.state(), *node, pong);
     }
+    pongs.insert(cluster.node, probed.unwrap_or_else(|| own(unanswered(cluster, &pongs))));
+    pongs
 }
 
 /// Describes an unresponsive member, with an applicable remedy.
 fn describe_unresponsive(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
-    pongs: &BTreeMap<NodeId, message::Pong>,
+    pongs: &Reports,
     node: NodeId,
 ) -> &'static str {
     let alive: BTreeSet<_> = pongs.keys().copied().collect();
@@ -270,7 +247,7 @@ fn describe_unresponsive(
 }
 
 /// A level 0 node does not report individual replicas. They count as up to date if all are running.
-fn assumed_current(state: &State, node: NodeId, pong: &message::Pong) -> Vec<u64> {
+fn assumed_current(state: &State, node: NodeId, pong: &Pong) -> Vec<u64> {
     let hosted: Vec<_> = state.table.iter().filter_map(|(id, _)| state.hosted(id, node)).collect();
     let running = pong.replicas as usize >= hosted.len();
     let metadata = state.members.get(&node).map(|member| member.metadata);

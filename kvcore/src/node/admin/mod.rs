@@ -22,28 +22,27 @@ pub(super) mod upgrade;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools;
+
 use self::availability::compute_plan;
 use self::ring_status::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
 use self::scaling::PlannedSplit;
 use self::status::Report;
-use super::context::{ClusterView, Disk};
-use super::health::report;
-use super::health::report::{Size, sizes};
+use super::context::{ClusterView, Disk, Reports};
+use super::health::report::{self, Sizes, sizes};
 use super::host::Host;
-use super::planner::target::RebalancePlan;
+use super::planner::target::{RebalancePlan, count};
 use super::planner::{Liveness, Snapshot, admission, spares, split_policy};
 use crate::metadata::{Change, Member, State};
 use crate::placement::{Replica, Step};
 use crate::raft::blocking;
 use crate::rpc::convert;
 use crate::rpc::message::{self, manage};
-use crate::tasks::spawn_blocking;
 use crate::types::config::{Rescale, Retune};
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Long enough for the other node to test its links and its disk.
-const RELAYED_PING_TIMEOUT: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum hypothetical nodes in a plan request.
 const MAX_PLANNED_NODES: usize = 1000;
 /// Approximate fixed cost of a move.
@@ -66,31 +65,24 @@ pub(super) async fn describe(
     } else {
         BTreeMap::new()
     };
+    let reports = || report::cluster_health(cluster, host, disk);
     if request.ring {
-        let projected = compute_plan(cluster.state()).await?.planned_counts();
-        report.ring = Some(self::ring(cluster, host, disk, &report, &projected, &sizes));
+        let projected = count(&compute_plan(cluster.state()).await?.after());
+        report.ring = Some(ring(&cluster.state(), &reports(), &report, &projected, &sizes));
     }
     if request.scaling {
-        described.scaling = json(&scaling::report(
-            &cluster.state(),
-            &sizes,
-            &report::cluster_health(cluster, host, disk),
-        ))?;
+        described.scaling = json(&scaling::report(&cluster.state(), &sizes, &reports()))?;
     }
     Ok(message::Described { json: json(&report)?, ..described })
 }
 
 fn ring(
-    cluster: &ClusterView,
-    host: &Host,
-    disk: &Disk,
+    state: &State,
+    reports: &Reports,
     report: &Report,
     projected: &BTreeMap<NodeId, usize>,
-    sizes: &BTreeMap<PartitionId, Size>,
+    sizes: &Sizes,
 ) -> RingStatus {
-    let state = cluster.state();
-    let mut reports = cluster.peer_health.lock().clone();
-    reports.insert(cluster.node, report::local_health(cluster, host, disk));
     let loads = state.members.values().zip(&report.members).map(|(member, reported)| {
         let known = reports.get(&member.node);
         NodeLoad {
@@ -100,7 +92,7 @@ fn ring(
             weight: reported.weight,
             zone: reported.zone.clone(),
             replicas: reported.replicas,
-            leaders: known.map_or(reported.leaders, |reports| reports.leaders),
+            leaders: known.map_or(reported.leaders, |it| it.leaders as usize),
             bytes: known.map_or(0, |reports| reports.bytes),
             target: projected.get(&member.node).copied().unwrap_or(0),
         }
@@ -137,7 +129,7 @@ pub(super) async fn plan(
     request: message::Plan,
 ) -> Result<message::Planned> {
     let state = cluster.state();
-    let WhatIf { state: mut assumed, names } = WhatIf::of(&state, request)?;
+    let (mut assumed, names) = assume(&state, request)?;
     let mut sizes = sizes(cluster, host, disk).await;
     let (rebalance, splits, sizes) = blocking(move || {
         let splits = split_policy::assume_all(&mut assumed, &mut sizes);
@@ -160,8 +152,8 @@ pub(super) async fn plan(
         bytes: step.add.and(sizes.get(&step.partition)).map_or(0, |size| size.bytes),
     };
     let moves: Vec<PlannedMove> = steps.map(planned).collect();
-    let concurrency = state.tuning.moves_per_node as usize;
-    let (now, projected) = (rebalance.current_counts(), rebalance.planned_counts());
+    let (concurrency, rate) = (state.tuning.moves_per_node as usize, disk.move_rate(&state));
+    let (now, projected) = (count(&rebalance.current), count(&rebalance.after()));
     let known = state.members.keys().chain(names.keys()).chain(projected.keys());
     let nodes: BTreeSet<NodeId> = known.copied().collect();
     let load = |node: NodeId| PlannedLoad {
@@ -172,82 +164,53 @@ pub(super) async fn plan(
     let plan = Plan {
         epoch: state.epoch().0,
         bytes: moves.iter().map(|planned_move| planned_move.bytes).sum(),
-        seconds: estimate_seconds(
-            cluster.reachable().len(),
-            disk.move_rate(&cluster.state()),
-            concurrency,
-            &moves,
-        ),
+        seconds: estimate_seconds(cluster.reachable().len(), rate, concurrency, &moves),
         nodes: nodes.into_iter().map(load).collect(),
         moves,
     };
-    Ok(message::Planned { json: json(&plan)?, splits })
+    let blocked = cluster.blocked().into_iter().map(|it| it.reason).collect();
+    Ok(message::Planned { json: json(&plan)?, splits, blocked })
 }
 
-/// The hypothetical metadata of a plan request.
-struct WhatIf {
-    state: State,
-    /// Display names of the hypothetical nodes.
-    names: BTreeMap<NodeId, String>,
-}
-
-impl WhatIf {
-    fn of(state: &State, request: message::Plan) -> Result<WhatIf> {
-        let mut assumed = state.clone();
-        if let Some(change) = request.rescale {
-            assumed.rescale(change.into())?;
-        }
-        if request.with.len() > MAX_PLANNED_NODES {
-            return Err(Error::invalid_argument("too many new nodes in the plan request")
-                .with("newcomers", request.with.len())
-                .with("limit", MAX_PLANNED_NODES));
-        }
-        for leaving_node in &request.without {
-            let leaving_node = NodeId(*leaving_node);
-            let Some(member) = assumed.members.get_mut(&leaving_node) else {
-                return Err(Error::new(Kind::NotFound, "no such member").with("node", leaving_node));
-            };
-            member.leaving = true;
-        }
-        let mut names = BTreeMap::new();
-        for (number, new_node) in request.with.into_iter().enumerate() {
-            // Virtual node positions depend on the node id, which is random, so any unused id will do.
-            let taken = |node| state.members.contains_key(&node) || names.contains_key(&node);
-            let node = (1..).map(NodeId).find(|node| !taken(*node)).unwrap_or_default();
-            names.insert(node, format!("new-{}", number + 1));
-            assumed.machines.insert(node, node.0);
-            assumed.members.insert(
-                node,
-                Member {
-                    node,
-                    address: String::new(),
-                    metadata: ReplicaId::default(),
-                    leaving: false,
-                    dead: false,
-                    weight_milli: new_node.weight_milli,
-                    zone: Some(new_node.zone).filter(|zone| !zone.is_empty()),
-                },
-            );
-        }
-        if !assumed.members.values().any(Member::is_active) {
-            // Released programs match "nobody would be left".
-            return Err(Error::invalid_argument(
-                "the plan removes every node, so nobody would be left; keep at least one",
-            ));
-        }
-        spares::assume_promoted(&mut assumed);
-        Ok(WhatIf { state: assumed, names })
+/// The hypothetical metadata of a plan request, and the display names of its new nodes.
+fn assume(state: &State, request: message::Plan) -> Result<(State, BTreeMap<NodeId, String>)> {
+    let mut assumed = state.clone();
+    if let Some(change) = request.rescale {
+        assumed.rescale(change.into())?;
     }
+    if request.with.len() > MAX_PLANNED_NODES {
+        return Err(Error::invalid_argument("too many new nodes in the plan request")
+            .with("newcomers", request.with.len())
+            .with("limit", MAX_PLANNED_NODES));
+    }
+    for node in request.without.into_iter().map(NodeId) {
+        let unknown = || Error::new(Kind::NotFound, "no such member").with("node", node);
+        assumed.members.get_mut(&node).ok_or_else(unknown)?.leaving = true;
+    }
+    let mut names = BTreeMap::new();
+    // Virtual node positions depend on the node id, which is random, so any unused id will do.
+    let unused = (1..).map(NodeId).filter(|node| !state.members.contains_key(node));
+    for (new, node) in request.with.into_iter().zip(unused) {
+        names.insert(node, format!("new-{}", names.len() + 1));
+        assumed.machines.insert(node, node.0);
+        let (weight_milli, zone) = (new.weight_milli, Some(new.zone).filter(|it| !it.is_empty()));
+        assumed.members.insert(node, Member { node, weight_milli, zone, ..Member::default() });
+    }
+    if !assumed.members.values().any(Member::is_active) {
+        // Released programs match "nobody would be left".
+        return Err(Error::invalid_argument(
+            "the plan removes every node, so nobody would be left; keep at least one",
+        ));
+    }
+    spares::assume_promoted(&mut assumed);
+    Ok((assumed, names))
 }
 
 /// Estimates the duration of moves from their size, the per-node `rate` in bytes per second and a fixed cost per move.
 /// Assumes one sender per concurrent move, up to `nodes`.
 fn estimate_seconds(nodes: usize, rate: u64, moves_per_node: usize, moves: &[PlannedMove]) -> f64 {
     let bytes: u64 = moves.iter().map(|planned_move| planned_move.bytes).sum();
-    let mut incoming: BTreeMap<&str, usize> = BTreeMap::new();
-    for to in moves.iter().filter_map(|planned_move| planned_move.to.as_deref()) {
-        *incoming.entry(to).or_default() += 1;
-    }
+    let incoming = moves.iter().filter_map(|planned_move| planned_move.to.as_deref()).counts();
     let concurrency: usize = incoming.values().map(|taken| *taken.min(&moves_per_node)).sum();
     let senders = nodes.min(concurrency).max(1) as f64;
     let max_incoming = incoming.values().max().copied().unwrap_or(0);
@@ -267,11 +230,8 @@ pub(super) async fn manage(
     let change = match request.action {
         Some(manage::Action::Leave(leave)) => {
             let node = NodeId(leave.node);
-            let snapshot = observe_after_dialing(cluster, timeout).await;
-            let checked = spawn_blocking(move || admission::check_leave(&snapshot, node));
-            checked.await.map_err(|error| {
-                Error::internal("the plan request was interrupted").because(error)
-            })??;
+            let snapshot = observe(cluster, None, timeout).await;
+            blocking(move || admission::check_leave(&snapshot, node)).await?;
             Change::Leave { node }
         }
         Some(manage::Action::CancelLeave(leave)) => {
@@ -280,7 +240,7 @@ pub(super) async fn manage(
         Some(manage::Action::Remove(remove)) => {
             let node = NodeId(remove.node);
             if !remove.force {
-                admission::check_removal(&observe_for_removal(cluster, node, timeout).await, node)?;
+                admission::check_removal(&observe(cluster, Some(node), timeout).await, node)?;
             }
             Change::Remove { node }
         }
@@ -302,11 +262,9 @@ pub(super) async fn manage(
         },
         Some(manage::Action::Rescale(change)) => {
             let Rescale { replication_factor, auto_split, split_size } = change.into();
-            let state = cluster.state();
-            if replication_factor.is_some_and(|it| usize::from(it) < state.replication_factor()) {
-                let linked =
-                    observe_after_dialing(cluster, timeout).await.reached(Liveness::Linked);
-                scaling::check_lower_factor(&state, &linked)?;
+            let now = cluster.state().replication_factor();
+            if replication_factor.is_some_and(|it| usize::from(it) < now) {
+                admission::check_lower_factor(&observe(cluster, None, timeout).await)?;
             }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
@@ -342,41 +300,20 @@ pub(super) async fn manage(
     Ok(message::Managed { tuning: json(&state.tuning)?, scaling: json(&state.scaling())? })
 }
 
-/// Dials the members without a link, since a new one may have none yet, for at most half of `timeout`.
-async fn observe_after_dialing(cluster: &ClusterView, timeout: Duration) -> Snapshot {
-    let mut snapshot = Snapshot::observe(cluster);
-    let members = snapshot.state.unreplaced().map(|member| member.node);
-    let dials = members.filter(|node| snapshot.liveness(*node) < Liveness::Linked).map(|node| {
-        let peer = cluster.pool.node(node);
-        async move { peer.connect(DIAL_TIMEOUT.min(timeout / 2)).await.is_ok().then_some(node) }
-    });
-    let found = futures::future::join_all(Vec::from_iter(dials)).await;
-    snapshot.liveness.extend(found.into_iter().flatten().map(|node| (node, Liveness::Linked)));
+/// Observes after pinging the unreachable members and the `suspect`, for at most half of `timeout`. A new member may have
+/// no link yet, and other members' reports still list one for a moment after it has stopped.
+async fn observe(cluster: &ClusterView, suspect: Option<NodeId>, timeout: Duration) -> Snapshot {
+    let members = BTreeSet::from_iter(cluster.state().unreplaced().map(|member| member.node));
+    let mut doubtful = &members - &cluster.reachable();
+    doubtful.extend(suspect.filter(|node| !cluster.linked().contains(node)));
+    // No other ping is relayed.
+    let ping = message::Ping { links: true, ..message::Ping::default() };
+    let timeout = cluster.timers.for_network(PING_TIMEOUT).min(timeout / 2);
+    let pongs = cluster.ping(doubtful.clone(), ping, timeout).await;
+    let (mut snapshot, linked) = (Snapshot::observe(cluster), cluster.linked());
+    let down = doubtful.into_iter().filter(|it| !linked.contains(it) && !pongs.contains_key(it));
+    snapshot.liveness.extend(down.map(|node| (node, Liveness::Down)));
     snapshot
-}
-
-/// Pings `node` if it is only relayed, because a relay is still offered for a moment after a member has stopped.
-async fn observe_for_removal(cluster: &ClusterView, node: NodeId, timeout: Duration) -> Snapshot {
-    let mut snapshot = Snapshot::observe(cluster);
-    if snapshot.liveness(node) == Liveness::Relayed {
-        let timeout = cluster.timers.for_network(RELAYED_PING_TIMEOUT).min(timeout / 2);
-        // No other ping is relayed.
-        let ping = message::Ping { links: true, ..message::Ping::default() };
-        if cluster.pool.node(node).call(ping.into(), timeout).await.is_err() {
-            snapshot.liveness.insert(node, Liveness::Down);
-        }
-    }
-    snapshot
-}
-
-/// Checks that no partition's quorum depends on a member that an empty node is about to replace.
-///
-/// # Errors
-/// `InvalidArgument` with the reason if not.
-pub(super) fn check_replacement(cluster: &ClusterView, node: NodeId) -> Result<()> {
-    let snapshot = Snapshot::observe(cluster);
-    let others = &snapshot.reached(Liveness::Linked) - &BTreeSet::from([node]);
-    admission::check_partitions(&snapshot.state, node, &others)
 }
 
 #[cfg(test)]

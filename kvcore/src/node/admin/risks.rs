@@ -2,7 +2,7 @@
 //!
 //! The status page shows them without authentication, so they contain no prefix, user or file name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use itertools::Itertools;
 
 use super::links::Links;
 use crate::metadata::{Member, State};
-use crate::node::context::Core;
+use crate::node::context::{Core, Reports};
+use crate::node::planner::quorum::is_quorum;
 use crate::node::planner::reasons::list;
 use crate::placement::Replica;
-use crate::rpc::message::{Pong, Risks};
+use crate::rpc::message::Risks;
 use crate::types::{NodeId, PartitionId, ReplicaId, level};
 
 const DAY: i64 = 86_400;
@@ -52,10 +53,8 @@ impl Voters {
     /// The voters of every group. `voting` are the voters of the metadata group.
     pub(crate) fn all(state: &State, voting: &BTreeSet<ReplicaId>) -> Vec<Voters> {
         // A removed member votes until the group's membership changes. The default id matches no node.
-        let voter = |id: &ReplicaId| {
-            let member = state.members.values().find(|member| member.metadata == *id);
-            Replica { id: *id, node: member.map(|member| member.node).unwrap_or_default() }
-        };
+        let node = |id| state.metadata_member(id).map(|member| member.node).unwrap_or_default();
+        let voter = |&id: &ReplicaId| Replica { id, node: node(id) };
         let metadata = Voters { partition: None, replicas: voting.iter().map(voter).collect() };
         let partitions = state
             .table
@@ -67,7 +66,12 @@ impl Voters {
     /// How many more of the working replicas may fail.
     pub(crate) fn failures_tolerated(&self, works: impl Fn(&Replica) -> bool) -> usize {
         let working = self.replicas.iter().filter(|replica| works(replica)).count();
-        working.saturating_sub(self.replicas.len() / 2 + 1)
+        (0..working).filter(|left| is_quorum(*left, self.replicas.len())).count()
+    }
+
+    /// Whether several voters share a failure domain, and the others are no quorum.
+    fn is_critical(&self, sharing: usize) -> bool {
+        sharing > 1 && !is_quorum(self.replicas.len() - sharing, self.replicas.len())
     }
 
     /// A zone with several voters whose loss would break the quorum. Members without a zone are independent.
@@ -75,7 +79,7 @@ impl Voters {
         let zones =
             self.replicas.iter().filter_map(|it| state.members.get(&it.node)?.zone.as_deref());
         let (count, zone) = zones.sorted().dedup_with_count().max()?;
-        (count > 1 && count * 2 >= self.replicas.len()).then_some(zone)
+        self.is_critical(count).then_some(zone)
     }
 
     /// Voters on one machine whose loss would break the quorum.
@@ -85,7 +89,7 @@ impl Voters {
         }
         let nodes = || self.replicas.iter().map(|it| it.node).sorted();
         let beside = |node| Vec::from_iter(nodes().filter(|it| state.share_machine(*it, node)));
-        nodes().map(beside).find(|it| it.len() > 1 && it.len() * 2 >= self.replicas.len())
+        nodes().map(beside).find(|it| self.is_critical(it.len()))
     }
 }
 
@@ -93,7 +97,7 @@ impl Voters {
 pub(super) fn warnings(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
-    pongs: &BTreeMap<NodeId, Pong>,
+    pongs: &Reports,
 ) -> Vec<String> {
     let groups = Voters::all(state, voting);
     let mut warnings = Vec::from_iter(no_failure_tolerated(state, &groups, pongs));
@@ -105,13 +109,11 @@ pub(super) fn warnings(
         ));
     }
     warnings.extend(shared_machine(state, &groups));
-    let pairs = pongs.keys().copied().array_combinations();
-    let mut cut = pairs.filter(|&[one, other]| !Links(pongs).are_connected(one, other));
+    let missing = Links(pongs).missing(state, voting).into_iter();
+    let mut cut = missing.filter(|pair| pair.iter().all(|node| pongs.contains_key(node)));
     if let Some([one, other]) = cut.next() {
-        let more = match cut.count() {
-            0 => String::new(),
-            count => format!(" (other pairs without one: {count})"),
-        };
+        let more = Some(cut.count()).filter(|count| *count > 0);
+        let more = more.map(|it| format!(" (other pairs without one: {it})")).unwrap_or_default();
         warnings.push(format!(
             "nodes {one} and {other} have no link{more}; repair the network between them"
         ));
@@ -123,10 +125,7 @@ pub(super) fn warnings(
 }
 
 /// The warnings for a member's self-reported risks.
-pub(super) fn member_warnings(
-    member: &Member,
-    pongs: &BTreeMap<NodeId, Pong>,
-) -> impl Iterator<Item = String> {
+pub(super) fn member_warnings(member: &Member, pongs: &Reports) -> impl Iterator<Item = String> {
     let risks = pongs.get(&member.node).and_then(|pong| pong.risks.as_ref());
     let named = |risk| format!("node {} at {} {risk}", member.node, member.address);
     risks.into_iter().flat_map(describe).map(named)
@@ -142,17 +141,16 @@ fn is_meant_for_one_machine(state: &State) -> bool {
 }
 
 fn shared_machine(state: &State, groups: &[Voters]) -> Option<String> {
-    let nodes = groups.iter().find_map(|group| group.on_critical_machine(state))?;
-    let exposed =
-        Vec::from_iter(groups.iter().filter(|it| it.on_critical_machine(state).is_some()));
+    let exposed = groups.iter().filter_map(|it| Some((it.on_critical_machine(state)?, it)));
+    let (nodes, exposed): (Vec<_>, Vec<_>) = exposed.unzip();
     Some(format!(
         "the loss of one machine, such as that of nodes {}, would leave no quorum for {}; spread the nodes over at least three machines",
-        nodes.iter().join(" and "),
+        nodes.first()?.iter().join(" and "),
         names(&exposed)
     ))
 }
 
-fn ignored_leader_zone(state: &State, pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
+fn ignored_leader_zone(state: &State, pongs: &Reports) -> Option<String> {
     let mut zones = pongs.values().map(|pong| &pong.leader_zone).filter(|zone| !zone.is_empty());
     let zone = zones.next()?;
     if let Err(error) = level::require(state.level, level::AUTO_PLACEMENT, "leader_zone") {
@@ -170,7 +168,7 @@ fn ignored_leader_zone(state: &State, pongs: &BTreeMap<NodeId, Pong>) -> Option<
 }
 
 /// Revocation lists are not replicated, so each applies only on the nodes where it is installed.
-fn missing_revocations(pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
+fn missing_revocations(pongs: &Reports) -> Option<String> {
     let counts = pongs.iter().filter_map(|(node, pong)| Some((pong.risks.as_ref()?.revoked, node)));
     let ((least, outdated_node), (most, current_node)) = counts.minmax().into_option()?;
     (least < most).then(|| {
@@ -180,11 +178,7 @@ fn missing_revocations(pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
     })
 }
 
-fn no_failure_tolerated(
-    state: &State,
-    groups: &[Voters],
-    pongs: &BTreeMap<NodeId, Pong>,
-) -> Option<String> {
+fn no_failure_tolerated(state: &State, groups: &[Voters], pongs: &Reports) -> Option<String> {
     let current = BTreeSet::from_iter(pongs.values().flat_map(|pong| &pong.current));
     let works = |replica: &Replica| current.contains(&replica.id.0);
     let exposed = Vec::from_iter(groups.iter().filter(|it| it.failures_tolerated(works) == 0));

@@ -1,16 +1,14 @@
 //! The report on partitions, their load and their splits. Nodes send it as JSON.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
 
 use super::ring_status::Plan;
 use crate::metadata::State;
-use crate::node::context::NodeHealth;
-use crate::node::health::report::Size;
+use crate::node::context::Reports;
+use crate::node::health::report::{Size, Sizes};
 use crate::node::planner::{skew, split_policy};
+use crate::types::PartitionId;
 use crate::types::config::Scaling;
-use crate::types::{Error, NodeId, PartitionId, Result};
 
 /// A partition is hot if its share of requests exceeds its share of the token space by this factor.
 const HOT_FACTOR: u64 = 2;
@@ -78,6 +76,8 @@ pub struct ScalingPlan {
     pub plan: Plan,
     /// The splits that have not begun, parents before their children.
     pub splits: Vec<PlannedSplit>,
+    /// Why repairs, moves or splits of the actual cluster do not begin now, one sentence each, the most serious first.
+    pub blocked: Vec<String>,
 }
 
 /// A planned split.
@@ -94,26 +94,11 @@ pub struct PlannedSplit {
     pub bytes: u64,
 }
 
-/// Refuses to lower the replication factor while a node is down, which may have the replicas that would remain.
-pub(super) fn check_lower_factor(state: &State, reachable: &BTreeSet<NodeId>) -> Result<()> {
-    match state.members.values().find(|it| !it.dead && !reachable.contains(&it.node)) {
-        None => Ok(()),
-        Some(down) => {
-            let message = "cannot lower the replication factor while a node is down; restart or remove it first";
-            Err(Error::invalid_argument(message).with("node", down.node))
-        }
-    }
-}
-
 pub(super) fn children(state: &State, partition: PartitionId) -> Vec<u16> {
     state.table.layout.children(partition).map(|child| child.0).into()
 }
 
-pub(super) fn report(
-    state: &State,
-    sizes: &BTreeMap<PartitionId, Size>,
-    reports: &BTreeMap<NodeId, NodeHealth>,
-) -> ScalingStatus {
+pub(super) fn report(state: &State, sizes: &Sizes, reports: &Reports) -> ScalingStatus {
     let layout = &state.table.layout;
     let size = |id: PartitionId| sizes.get(&id).copied().unwrap_or_default();
     let total: u64 = layout.leaves().map(|leaf| size(leaf).requests).sum();
@@ -142,7 +127,7 @@ pub(super) fn report(
         .map(|(id, split)| status(*id, if split.sealed { "finishing" } else { "copying" }, None));
     let waiting = split_policy::wanted(state, sizes).into_iter().map(|(id, _)| {
         let obstacle = split_policy::blocker(state, id, sizes.get(&id), reports);
-        status(id, "waiting", obstacle.map(|it| it.text))
+        status(id, "waiting", obstacle.map(|(text, _)| text))
     });
     ScalingStatus {
         roots: layout.roots(),

@@ -142,10 +142,13 @@ pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report 
         learners: led.iter().map(|group| group.learners.len()).sum(),
         stuck: state.table.iter().map(|(id, _)| id).filter(stuck).map(|id| id.0).collect(),
     };
+    // A spare that has just been promoted is dialling the others.
+    let is_up =
+        |it| reachable.contains(&it) || (state.is_ephemeral(it) && cluster.pool.is_dialling(it));
     let members = state.members.values().map(|member| MemberStatus {
         id: member.node.to_string(),
         address: member.address.clone(),
-        state: member_state(member, reachable.contains(&member.node)).to_owned(),
+        state: member_state(member, is_up(member.node)).to_owned(),
         weight: f64::from(member.weight_milli) / 1000.0,
         zone: member.zone.clone(),
         replicas: state.table.replicas_on(member.node),

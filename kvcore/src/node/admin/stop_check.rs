@@ -6,10 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use itertools::Itertools;
-
 use super::links::Links;
 use crate::metadata::State;
+use crate::node::context::Reports;
 use crate::node::planner::quorum::is_quorum;
 use crate::node::planner::reasons::list;
 use crate::rpc::message::Pong;
@@ -19,7 +18,7 @@ use crate::types::{NodeId, ReplicaId};
 pub(super) fn problems(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
-    pongs: &BTreeMap<NodeId, Pong>,
+    pongs: &Reports,
     node: NodeId,
 ) -> Vec<String> {
     let links = Links(pongs);
@@ -31,8 +30,8 @@ pub(super) fn problems(
     let stops_writes =
         |voters: &[ReplicaId]| writes_before.exist(voters) && !writes_after.exist(voters);
     let mut problems = Vec::new();
-    let voting = Vec::from_iter(voting.iter().copied());
-    if !after.exist(&voting) || stops_writes(&voting) {
+    let metadata = Vec::from_iter(voting.iter().copied());
+    if !after.exist(&metadata) || stops_writes(&metadata) {
         problems.push("the metadata group would have no quorum".into());
     }
     let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
@@ -51,7 +50,7 @@ pub(super) fn problems(
             full.map(|(other, _)| format!("node {other} has a full disk; free space there first")),
         );
     }
-    if let Some([one, other]) = only_relayed_by(state, links, node) {
+    if let Some([one, other]) = only_relayed_by(state, voting, links, node) {
         problems.push(format!(
             "nodes {one} and {other} reach each other only through this node; repair the network between them first"
         ));
@@ -67,15 +66,16 @@ pub(super) fn problems(
 
 /// Two members that would lose their last route to each other. Even if every group keeps a quorum, the clients of one of
 /// them may not reach it.
-fn only_relayed_by(state: &State, links: Links, node: NodeId) -> Option<[NodeId; 2]> {
+fn only_relayed_by(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    links: Links,
+    node: NodeId,
+) -> Option<[NodeId; 2]> {
     links.0.get(&node).filter(|pong| pong.relays)?;
-    let others = || state.unreplaced().map(|member| member.node).filter(|other| *other != node);
-    let linked = Vec::from_iter(others().filter(|other| links.are_connected(node, *other)));
-    linked.into_iter().array_combinations().find(|&[one, other]| {
-        let relays = |via| {
-            links.relays(via) && links.are_connected(via, one) && links.are_connected(via, other)
-        };
-        !links.are_connected(one, other) && !others().any(relays)
+    links.missing(state, voting).into_iter().find(|pair| {
+        let joins = |via: NodeId| pair.iter().all(|end| links.are_connected(via, *end));
+        joins(node) && !links.0.keys().any(|via| *via != node && links.relays(*via) && joins(*via))
     })
 }
 

@@ -6,7 +6,7 @@ use crate::placement::Replica;
 pub(in crate::node::admin) struct Cluster {
     pub(in crate::node::admin) state: State,
     pub(in crate::node::admin) voting: BTreeSet<ReplicaId>,
-    pub(in crate::node::admin) pongs: BTreeMap<NodeId, Pong>,
+    pub(in crate::node::admin) pongs: Reports,
 }
 
 impl Cluster {

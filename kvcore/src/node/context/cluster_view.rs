@@ -12,52 +12,26 @@ use super::ProcessState;
 use super::leader_backoff::LeaderBackoff;
 use super::round_trips::RoundTrips;
 use crate::metadata::{Change, Decision, Metadata, State};
-use crate::rpc::message::{self, executed, reply, request};
+use crate::raft::Confirmer;
+use crate::rpc::message::{self, Ping, Pong, executed, reply, request};
 use crate::rpc::{Pool, convert};
 use crate::types::config::Timers;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
-/// A node's health report.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NodeHealth {
-    /// Whether its disk is full.
-    pub(crate) full: bool,
-    /// Whether its disk has stalled.
-    pub(crate) stalled: bool,
-    /// The number of running replicas.
-    pub(crate) replicas: usize,
-    pub(crate) leaders: usize,
-    /// The approximate size of its replicas.
-    pub(crate) bytes: u64,
-    /// Free disk space beyond the reserve; `None` for an in-memory node.
-    pub(crate) free_bytes: Option<u64>,
-    /// For an in-memory node, the free bytes below its memory limit.
-    pub(crate) free_memory: u64,
-    /// The partitions whose replica there has no working leader.
-    pub(crate) leaderless: Vec<u32>,
-    /// A lower bound on how far its wall clock is ahead of this node's.
-    pub(crate) clock_offset_ms: i64,
-    /// The sizes of the prefixes with quotas, in the partitions that it leads.
-    pub(crate) prefix_sizes: Vec<message::PrefixSize>,
-    /// This and the later fields are described in [`message::Pong`].
-    pub(crate) uptime: Option<Duration>,
-    pub(crate) first_start: bool,
-    /// It started without replicas and is not ready yet, so it can replace a member that is down.
-    pub(crate) newcomer: bool,
-    pub(crate) leaving: bool,
-    pub(crate) closing: bool,
-    pub(crate) awaits_members: bool,
-    pub(crate) drain_bytes: Option<u64>,
-    pub(crate) cpu: message::CpuLoad,
-    pub(crate) round_trips: Vec<message::RoundTrip>,
-    pub(crate) leader_zone: String,
-    pub(crate) blocked: Vec<message::Blocked>,
-}
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl NodeHealth {
-    /// Whether the node has run so briefly that it may be a script, or in a crash loop.
-    pub(crate) fn is_new(&self, state: &State) -> bool {
-        self.uptime.is_some_and(|uptime| uptime < state.tuning.probation())
+/// The latest reply of each of some members to a ping.
+pub(crate) type Reports = BTreeMap<NodeId, Pong>;
+
+impl Pong {
+    /// The node's free disk space or memory.
+    pub(crate) fn space(&self) -> u64 {
+        if self.full { 0 } else { self.room.unwrap_or(self.memory_room) }
+    }
+
+    /// Whether the node has started less than `time` ago, so that it may be a script, or in a crash loop.
+    pub(crate) fn is_newer(&self, time: Duration) -> bool {
+        self.uptime_ms.is_some_and(|uptime| uptime < convert::millis(time))
     }
 }
 
@@ -70,9 +44,11 @@ pub(crate) struct ClusterView {
     pub(crate) timers: Timers,
     pub(crate) pool: Pool,
     pub(crate) metadata: Metadata,
+    pub(crate) confirmer: Confirmer,
     pub(crate) process: ProcessState,
-    /// The latest health report of each member with a link.
-    pub(crate) peer_health: Mutex<BTreeMap<NodeId, NodeHealth>>,
+    /// The reports of the watched members with a link, and the largest difference between their wall clocks and this node's.
+    pub(crate) peer_health: Mutex<Reports>,
+    pub(crate) clock_skew: Mutex<Duration>,
     /// The members that failed too recently to be given leadership.
     pub(crate) leader_backoff: Mutex<LeaderBackoff>,
     pub(crate) round_trips: Mutex<RoundTrips>,
@@ -103,11 +79,6 @@ impl ClusterView {
             && !self.process.draining.load(Ordering::Relaxed)
     }
 
-    /// The other members that report a stalled disk.
-    pub(crate) fn stalled_peers(&self) -> BTreeSet<NodeId> {
-        self.peer_health.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
-    }
-
     /// The known round-trip times to the members with which this node shares a partition.
     pub(crate) fn replica_round_trips(&self) -> Vec<message::RoundTrip> {
         let (state, known) = (self.state(), self.round_trips.lock());
@@ -121,14 +92,6 @@ impl ClusterView {
             })
         });
         measured.collect()
-    }
-
-    /// The largest difference between the wall clocks of this node and the members with a link.
-    pub(crate) fn clock_skew(&self) -> Duration {
-        let offsets = self.peer_health.lock().values().fold((0, 0), |(least, most), it| {
-            (it.clock_offset_ms.min(least), it.clock_offset_ms.max(most))
-        });
-        Duration::from_millis(offsets.1.abs_diff(offsets.0))
     }
 
     /// When the last backup was taken, in cluster time. It is never later than when this node learned of it, so that a backup
@@ -147,10 +110,18 @@ impl ClusterView {
     }
 
     /// The members with a live link, and this node.
+    pub(crate) fn linked(&self) -> BTreeSet<NodeId> {
+        &*self.pool.linked().borrow() | &BTreeSet::from([self.node])
+    }
+
+    /// Of those, the ones whose links are kept open: a spare leaves out the other spares.
+    pub(crate) fn watched(&self) -> BTreeSet<NodeId> {
+        self.linked().into_iter().filter(|it| *it == self.node || self.pool.watches(*it)).collect()
+    }
+
+    /// The members that have a link to this node or, if both are spares, to a member that it watches; and this node.
     pub(crate) fn reachable(&self) -> BTreeSet<NodeId> {
-        let mut reachable = self.pool.linked().borrow().clone();
-        reachable.insert(self.node);
-        reachable
+        self.linked().into_iter().chain(self.pool.reported()).collect()
     }
 
     /// The members reachable directly or through a relay, and this node.
@@ -161,52 +132,49 @@ impl ClusterView {
         routable
     }
 
-    /// The members that an optional change may count on: they have a link and are not closing. A relay does not count,
-    /// because it is still offered for a moment after a member has stopped.
-    pub(crate) fn up(&self) -> BTreeSet<NodeId> {
-        let (mut up, health) = (self.reachable(), self.peer_health.lock());
-        up.retain(|node| !health.get(node).is_some_and(|it| it.closing));
-        up
+    /// The linked members whose last report has this condition.
+    pub(crate) fn reporting(&self, condition: fn(&Pong) -> bool) -> BTreeSet<NodeId> {
+        self.peer_health.lock().iter().filter(|(_, it)| condition(it)).map(|(it, _)| *it).collect()
     }
 
     /// Why steps of the metadata leader's latest plan are blocked, the most serious first.
     pub(crate) fn blocked(&self) -> Vec<message::Blocked> {
-        match self.metadata.group().leader() {
+        let reason = "the metadata group has no leader, so nothing is planned; see `distkv health`";
+        match self.metadata.group().leader().filter(|_| self.metadata.group().has_working_leader())
+        {
             Some((_, node)) if node == self.node => self.process.blocked.lock().clone(),
             Some((_, node)) => {
                 self.peer_health.lock().get(&node).map(|it| it.blocked.clone()).unwrap_or_default()
             }
-            None => Vec::new(),
+            None => vec![message::Blocked { reason: reason.into(), lasting: false }],
         }
     }
 
-    /// The other reachable members whose disks are not full.
-    pub(crate) fn peers_with_space(&self) -> BTreeSet<NodeId> {
-        let mut with_space = self.pool.linked().borrow().clone();
-        let health = self.peer_health.lock();
-        let full = |node: &NodeId| health.get(node).is_some_and(|health| health.full);
-        with_space.retain(|node| *node != self.node && !full(node));
-        with_space
+    /// Pings every other member that has not been replaced, and returns the responses that arrive in time.
+    pub(crate) async fn ping_all(&self, ping: Ping) -> Reports {
+        // With `links`, a member first pings the others.
+        let timeout = self.timers.for_network(PING_TIMEOUT * if ping.links { 2 } else { 1 });
+        let members = self.state().unreplaced().map(|member| member.node).collect();
+        self.ping(members, ping, timeout).await
     }
 
-    /// Pings every other active member, and returns the responses that arrive in time.
-    pub(crate) async fn ping_all(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
-        self.ping_all_within(ping, Duration::from_secs(1)).await
-    }
-
-    /// As [`Self::ping_all`], with a timeout that is scaled to the network.
-    pub(crate) async fn ping_all_within(
+    /// The same for these nodes.
+    pub(crate) async fn ping(
         &self,
-        ping: message::Ping,
+        nodes: BTreeSet<NodeId>,
+        ping: Ping,
         timeout: Duration,
-    ) -> BTreeMap<NodeId, message::Pong> {
-        let (state, timeout) = (self.state(), self.timers.for_network(timeout));
-        let others = state.unreplaced().map(|member| member.node).filter(|node| *node != self.node);
-        let requests = others.map(|node| {
+    ) -> Reports {
+        let requests = nodes.into_iter().filter(|node| *node != self.node).map(|node| {
             let response = self.pool.node(node).call(ping.clone().into(), timeout);
             async move { Some((node, response.await.ok()?.try_into().ok()?)) }
         });
         futures::future::join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// Pings the watched members over their links. A dead link stays open for seconds.
+    pub(crate) async fn ping_watched(&self) -> Reports {
+        self.ping(self.watched(), Ping::default(), self.timers.for_network(PING_TIMEOUT)).await
     }
 
     /// The error of a call to a group's leader. If that node is gone, the group may have lost its quorum.

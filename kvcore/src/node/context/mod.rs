@@ -21,11 +21,11 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(super) use self::cluster_view::{ClusterView, NodeHealth};
+pub(super) use self::cluster_view::{ClusterView, Reports};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
-pub(super) use self::process_state::{DRAIN_RATE, ProcessState};
+pub(super) use self::process_state::ProcessState;
 pub(super) use self::round_trips::NEAR;
 use super::compaction::Compaction;
 use super::host::Host;

@@ -1,6 +1,7 @@
 //! The process state that a node reports to other members.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -9,7 +10,9 @@ use crate::rpc::message;
 use crate::types::config::NodeOptions;
 
 /// The bytes per second that a drain is assumed to reach, also when a partition's replicas all drain at once.
-pub(crate) const DRAIN_RATE: u64 = 20 * 1024 * 1024;
+const DRAIN_RATE: u64 = 20 * 1024 * 1024;
+/// A lower measurement counts as this, which bounds the spares that one bad sample can promote.
+const MIN_DRAIN_RATE: u64 = DRAIN_RATE / 10;
 
 /// Facts about this run of the node. They are not stored, and reach other members in ping replies.
 pub(crate) struct ProcessState {
@@ -23,8 +26,10 @@ pub(crate) struct ProcessState {
     pub(crate) draining: AtomicBool,
     /// Members that have gone silent may return, and a drain has the time to wait for them.
     pub(crate) awaits_members: AtomicBool,
-    /// For an ephemeral node, the bytes that it can move away within its drain timeout.
-    pub(crate) drain_bytes: Option<u64>,
+    /// The drain timeout of an ephemeral node.
+    pub(crate) drain_limit: Option<Duration>,
+    /// The bytes per second that a drain is expected to reach.
+    drain_rate: AtomicU64,
     /// It has a directory for scheduled backups.
     pub(crate) backs_up: bool,
     pub(crate) leader_zone: String,
@@ -38,7 +43,6 @@ pub(crate) struct ProcessState {
 
 impl ProcessState {
     pub(crate) fn new(options: &NodeOptions, first_start: bool) -> ProcessState {
-        let drain_bytes = (options.drain_limit().as_secs_f64() * DRAIN_RATE as f64) as u64;
         ProcessState {
             started: Instant::now(),
             first_start,
@@ -46,12 +50,28 @@ impl ProcessState {
             closing: AtomicBool::new(false),
             draining: AtomicBool::new(options.ephemeral && !first_start),
             awaits_members: AtomicBool::new(false),
-            drain_bytes: options.ephemeral.then_some(drain_bytes),
+            drain_limit: options.ephemeral.then(|| options.drain_limit()),
+            drain_rate: AtomicU64::new(DRAIN_RATE),
             sees_other_cluster: AtomicBool::new(false),
             blocked: Mutex::default(),
             backup_seen: Mutex::default(),
             leader_zone: options.leader_zone.clone().unwrap_or_default(),
             backs_up: options.backup.dir.is_some(),
         }
+    }
+
+    /// Records a measured rate. It can only lower the assumed one, because the next drain may meet a busier machine.
+    pub(crate) fn set_transfer_rate(&self, bytes_per_second: u64) {
+        self.drain_rate
+            .store(bytes_per_second.clamp(MIN_DRAIN_RATE, DRAIN_RATE), Ordering::Relaxed);
+    }
+
+    pub(crate) fn drain_rate(&self) -> u64 {
+        self.drain_rate.load(Ordering::Relaxed)
+    }
+
+    /// For an ephemeral node, the bytes that it can move away within its drain timeout.
+    pub(crate) fn drain_bytes(&self) -> Option<u64> {
+        Some((self.drain_limit?.as_secs_f64() * self.drain_rate() as f64) as u64)
     }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
 /// Combines the members' last reports with this node's current clock and log times.
 pub(crate) fn update(cluster: &ClusterView, host: &Host) {
     let (state, own) = (cluster.state(), log_times(cluster, host));
-    cluster.pool.time().update(&cluster.reachable(), &state.table.layout, &own);
+    cluster.pool.time().update(&cluster.watched(), &state.table.layout, &own);
 }
 
 /// The replicas here whose log time is ahead of cluster time.

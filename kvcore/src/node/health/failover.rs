@@ -46,7 +46,8 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
             Some(since) => Some(*since + lease),
             None => Some(cluster.pool.node(*node).last_received()? + silence),
         };
-        let others = state.members.keys().filter(|node| **node != cluster.node);
+        let others =
+            state.members.keys().filter(|it| **it != cluster.node && cluster.pool.watches(**it));
         let next =
             others.filter_map(fails_at).min().unwrap_or_else(|| host.pause(silence).deadline());
         if next > Instant::now() {

@@ -1,7 +1,7 @@
 //! Failure detection and failover.
 //!
 //! - `liveness` tracks which members are reachable.
-//! - `report` builds this node's health report, with its use of the `cpu`.
+//! - `report` builds this node's health report, with its use of the `cpu` and its `transfer_rate`.
 //! - `failover` starts elections when a leader's node is lost.
 //! - `check_quorum` makes a leader without a quorum step down.
 //! - `clocks` keeps cluster time current.
@@ -16,3 +16,4 @@ pub(super) mod disk_stall;
 pub(super) mod failover;
 pub(super) mod liveness;
 pub(super) mod report;
+mod transfer_rate;

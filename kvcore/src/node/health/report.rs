@@ -8,70 +8,49 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cpu;
+use super::transfer_rate::TransferMeter;
 use crate::engine::{Family, keys};
-use crate::node::context::{ClusterView, Disk, NodeHealth};
+use crate::node::context::{ClusterView, Disk, Reports};
 use crate::node::host::{Host, ReplicaStats};
 use crate::node::storage::Storage;
 use crate::partition::Replica;
 use crate::rpc::convert;
-use crate::rpc::message::{self, reply};
+use crate::rpc::message::{self, Pong};
 use crate::tasks::spawn_blocking;
-use crate::types::{GroupId, NodeId, PartitionId, Result};
+use crate::types::{GroupId, NodeId, PartitionId, Result, level};
 
 /// How often replica sizes are measured.
 const PERIOD: Duration = Duration::from_secs(3);
 /// How often to check for a leader with an unknown size, whose partition cannot move until it is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl From<&message::Pong> for NodeHealth {
-    fn from(pong: &message::Pong) -> NodeHealth {
-        NodeHealth {
-            full: pong.full,
-            stalled: pong.stalled,
-            replicas: pong.replicas as usize,
-            leaders: pong.leaders as usize,
-            bytes: pong.bytes,
-            free_bytes: pong.room,
-            free_memory: pong.memory_room,
-            leaderless: pong.leaderless.clone(),
-            prefix_sizes: pong.prefix_sizes.clone(),
-            uptime: pong.uptime_ms.map(Duration::from_millis),
-            first_start: pong.first_start,
-            newcomer: pong.newcomer,
-            leaving: pong.leaving,
-            closing: pong.closing,
-            awaits_members: pong.awaits_members,
-            drain_bytes: pong.drain_bytes,
-            cpu: pong.cpu.unwrap_or_default(),
-            round_trips: pong.round_trips.clone(),
-            leader_zone: pong.leader_zone.clone(),
-            blocked: pong.blocked.clone(),
-            ..NodeHealth::default()
-        }
-    }
-}
-
-/// This node's health report.
-pub(crate) fn local_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> NodeHealth {
-    NodeHealth {
+/// This node's report, without the parts that depend on the asker or that few readers need.
+pub(crate) fn local_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> Pong {
+    let (process, replicas) = (&cluster.process, host.replicas());
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    Pong {
         full: disk.is_full(),
         stalled: disk.is_stalled(),
-        replicas: host.replicas().len(),
-        leaders: host.replicas().iter().filter(|replica| replica.group().leads()).count(),
+        replicas: count(replicas.len()),
+        leaders: count(replicas.iter().filter(|replica| replica.group().leads()).count()),
         bytes: host.sizes.lock().values().map(|measured| measured.bytes).sum(),
-        free_bytes: disk.space.free_bytes(),
-        free_memory: disk.storage.free_memory(),
+        room: disk.space.free_bytes(),
+        memory_room: disk.storage.free_memory(),
         leaderless: leaderless(cluster, host),
-        uptime: Some(cluster.process.started.elapsed()),
-        first_start: cluster.process.first_start,
-        newcomer: cluster.process.newcomer.load(Ordering::Relaxed),
+        supported_level: level::SUPPORTED.into(),
+        relays: true,
+        uptime_ms: Some(convert::millis(process.started.elapsed())),
+        first_start: process.first_start,
+        newcomer: process.newcomer.load(Ordering::Relaxed),
         leaving: cluster.is_told_to_leave(&cluster.state()),
-        awaits_members: cluster.process.awaits_members.load(Ordering::Relaxed),
-        closing: cluster.process.closing.load(Ordering::Relaxed),
-        drain_bytes: cluster.process.drain_bytes,
-        cpu: *host.cpu.lock(),
-        leader_zone: cluster.process.leader_zone.clone(),
-        ..NodeHealth::default()
+        awaits_members: process.awaits_members.load(Ordering::Relaxed),
+        closing: process.closing.load(Ordering::Relaxed),
+        drain_bytes: process.drain_bytes(),
+        cpu: Some(*host.cpu.lock()),
+        leader_zone: process.leader_zone.clone(),
+        backs_up: process.backs_up,
+        sees_other_cluster: process.sees_other_cluster.load(Ordering::Relaxed),
+        ..Pong::default()
     }
 }
 
@@ -128,7 +107,8 @@ pub(crate) fn ready_to_lead(
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
+pub(crate) async fn run(cluster: &ClusterView, host: &Arc<Host>, disk: &Disk) {
+    let mut transfers = TransferMeter::new(disk.storage.staging().received());
     let (mut last, mut meter) = (Instant::now(), cpu::CpuMeter::default());
     loop {
         let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
@@ -150,6 +130,11 @@ pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
         loop {
             host.pause(POLL_INTERVAL).await;
             meter.register_worker();
+            let (received, unlimited) =
+                (disk.storage.staging().received(), || cluster.state().is_evacuating());
+            if let Some(rate) = transfers.sample(received, unlimited, Instant::now()) {
+                cluster.process.set_transfer_rate(rate);
+            }
             if Instant::now() >= due || has_unmeasured_leader(host) {
                 break;
             }
@@ -210,23 +195,16 @@ pub(crate) struct Size {
     pub(crate) leader: NodeId,
 }
 
+pub(crate) type Sizes = BTreeMap<PartitionId, Size>;
+
 /// Collects the partition sizes from all reachable leaders.
-pub(crate) async fn sizes(
-    cluster: &ClusterView,
-    host: &Host,
-    disk: &Disk,
-) -> BTreeMap<PartitionId, Size> {
-    let linked = cluster.pool.linked().borrow().clone();
-    let requests = linked.iter().map(|node| {
-        let ping = message::Ping { sizes: true, ..message::Ping::default() };
-        cluster.pool.node(*node).call(ping.into(), PING_TIMEOUT)
-    });
+pub(crate) async fn sizes(cluster: &ClusterView, host: &Host, disk: &Disk) -> Sizes {
+    let (state, mut holders) = (cluster.state(), cluster.linked());
+    holders.retain(|node| state.holds(*node));
     let mut reports = vec![(cluster.node, leader_sizes(cluster, host, disk))];
-    for (node, response) in linked.iter().zip(futures::future::join_all(requests).await) {
-        if let Ok(reply::Body::Pong(pong)) = response {
-            reports.push((*node, pong.sizes));
-        }
-    }
+    let ping = message::Ping { sizes: true, ..message::Ping::default() };
+    let pongs = cluster.ping(holders, ping, PING_TIMEOUT).await;
+    reports.extend(pongs.into_iter().map(|(node, pong)| (node, pong.sizes)));
     let mut sizes = BTreeMap::new();
     for (leader, led) in reports {
         for message::PartitionSize { partition, bytes, sent, requests, copied, apply_percent } in
@@ -240,14 +218,14 @@ pub(crate) async fn sizes(
 }
 
 /// The last health report of each reachable member, and a current one of this node.
-pub(crate) fn cluster_health(
-    cluster: &ClusterView,
-    host: &Host,
-    disk: &Disk,
-) -> BTreeMap<NodeId, NodeHealth> {
+pub(crate) fn cluster_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> Reports {
     let (reachable, mut health) = (cluster.reachable(), cluster.peer_health.lock().clone());
     health.retain(|node, _| reachable.contains(node));
-    let round_trips = cluster.replica_round_trips();
-    health.insert(cluster.node, NodeHealth { round_trips, ..local_health(cluster, host, disk) });
+    health.insert(cluster.node, local_health(cluster, host, disk));
     health
+}
+
+/// This node's report as the metadata leader asks for it.
+pub(crate) fn with_round_trips(cluster: &ClusterView, host: &Host, disk: &Disk) -> Pong {
+    Pong { round_trips: cluster.replica_round_trips(), ..local_health(cluster, host, disk) }
 }

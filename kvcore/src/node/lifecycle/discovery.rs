@@ -117,8 +117,15 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
     loop {
         host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
-        let missing = named && state.unreplaced().any(|member| !reachable.contains(&member.node));
-        if !missing && cluster.metadata.group().has_working_leader() {
+        // Otherwise all spares would probe all instances during an election, or after one of them has died.
+        let missing = if cluster.pool.is_spare() {
+            cluster.watched().len() == 1
+        } else {
+            let lost = |node| !reachable.contains(&node) && !state.is_empty_spare(node);
+            (named && state.unreplaced().any(|member| lost(member.node)))
+                || !cluster.metadata.group().has_working_leader()
+        };
+        if !missing {
             pause = MIN_BACKOFF;
             if !named || probed.elapsed() < CHECK_INTERVAL.mul_f64(reachable.len() as f64) {
                 continue;

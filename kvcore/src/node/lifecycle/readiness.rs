@@ -7,7 +7,6 @@
 //! A newcomer (a node that started without replicas) also waits for pending repairs, because a deploy stops the next
 //! member as soon as it is ready.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,8 +22,7 @@ use crate::node::host::Host;
 use crate::node::planner::quorum::Group;
 use crate::node::planner::{Snapshot, admission, metadata_voters};
 use crate::node::service::dispatch::Handlers;
-use crate::rpc::message;
-use crate::types::{Error, Kind, NodeId, Result};
+use crate::types::{Error, Kind, Result};
 
 /// How long a restart waits for its partitions to have leaders. It then succeeds anyway, because the other nodes may
 /// not be running yet.
@@ -129,14 +127,16 @@ impl Readiness {
     /// Whether this node is not a newcomer, or has no repair to wait for. A link may outlive its peer, so members are pinged.
     async fn has_repaired(&self) -> bool {
         let cluster = &self.cluster;
+        let starting = cluster.process.started.elapsed() < GRACE;
+        let can_repair = |up: &_| admission::can_repair(&Snapshot::observe(cluster), up, starting);
         if !cluster.process.newcomer.load(Ordering::Relaxed) {
             return true;
         }
         let mut up = cluster.routable();
-        if self.can_repair(&up) {
+        if can_repair(&up) {
             return false;
         }
-        let pongs = cluster.ping_all(message::Ping::default()).await;
+        let pongs = cluster.ping_watched().await;
         up.retain(|node| match pongs.get(node) {
             Some(pong) => !pong.closing,
             // A relayed member counts as up unless a peer reports it as disconnected (`unlinked`).
@@ -146,12 +146,7 @@ impl Readiness {
                         && pongs.values().all(|it| !it.unlinked.contains(&node.0)))
             }
         });
-        !self.can_repair(&up)
-    }
-
-    fn can_repair(&self, up: &BTreeSet<NodeId>) -> bool {
-        let starting = self.cluster.process.started.elapsed() < GRACE;
-        admission::can_repair(&Snapshot::observe(&self.cluster), up, starting)
+        !can_repair(&up)
     }
 
     async fn has_share(&self) -> Result<bool> {

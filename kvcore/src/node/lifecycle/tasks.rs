@@ -60,7 +60,7 @@ pub(super) fn spawn_all(
     spawn!("key_groups", key_groups::driver::run, [service]);
     spawn!("sweeper", sweeper::run, [service]);
     spawn!("scrub", scrub::run, [cluster, host, disk, counters, options, env]);
-    spawn!("report", report::run, [host, disk]);
+    spawn!("report", report::run, [cluster, host, disk]);
     spawn!("discovery", discovery::run, [host, cluster, options]);
     spawn!("settings", settings::run, [cluster, disk, options]);
     tasks.spawn(restarts.supervise(

@@ -44,7 +44,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let help =
         "The largest difference between the wall clocks of this node and those that it reaches.";
     let skew = Gauge::new("distkv_clock_skew_seconds", help)?;
-    skew.set(core.cluster.clock_skew().as_secs_f64());
+    skew.set(core.cluster.clock_skew.lock().as_secs_f64());
     registry.register(Box::new(skew))?;
     let (tls, connections) =
         (core.cluster.pool.security().tls.as_ref(), core.cluster.pool.connections());
@@ -107,7 +107,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
         ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
         ("wal_bytes", core.disk.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
-        ("disk_free_bytes", own.free_bytes, "Free space for the data directory, without the reserve."),
+        ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
         ("disk_stalled", Some(own.stalled.into()), "Whether the disk has stopped completing log writes."),
         ("task_restarts_total", Some(core.cluster.pool.restarts().total()), "Restarts of background tasks and replicas after a panic, and of the storage after a failure."),

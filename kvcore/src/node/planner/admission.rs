@@ -68,6 +68,15 @@ pub(crate) fn check_removal(snapshot: &Snapshot, node: NodeId) -> Result<()> {
     check_groups(&snapshot.state, &snapshot.metadata.voters, node, &linked)
 }
 
+/// Refuses to lower the replication factor while a node is down, which may have the replicas that would remain.
+pub(crate) fn check_lower_factor(snapshot: &Snapshot) -> Result<()> {
+    let mut members = snapshot.state.members.values().filter(|it| !it.dead).map(|it| it.node);
+    let down = members.find(|node| snapshot.liveness(*node) < Liveness::Linked);
+    let message =
+        "cannot lower the replication factor while a node is down; restart or remove it first";
+    down.map_or(Ok(()), |node| Err(Error::invalid_argument(message).with("node", node)))
+}
+
 /// Checks that the metadata group with these `voters`, and the partitions of `node`, have quorums among the `working` nodes.
 ///
 /// # Errors
@@ -82,11 +91,12 @@ pub(crate) fn check_groups(
     let Some((left, voters)) = Group::metadata(state, voters).shortfall(working) else {
         return Ok(());
     };
-    let message = "the node is needed: without it the metadata group has no majority; restart the nodes that are down";
-    Err(Error::invalid_argument(message)
-        .with("node", node)
-        .with("voters", voters)
-        .with("reachable", left))
+    Err(needed(node, "without it the metadata group has no majority", left).with("voters", voters))
+}
+
+fn needed(node: NodeId, reason: &str, reachable: usize) -> Error {
+    let message = format!("the node is needed: {reason}; restart the nodes that are down");
+    Error::invalid_argument(message).with("node", node).with("reachable", reachable)
 }
 
 /// Checks that every partition in which `node` may vote has a quorum among the `working` nodes.
@@ -106,13 +116,8 @@ pub(crate) fn check_partitions(
                 0 => "it holds the only copy of a partition that is reachable",
                 _ => "without it a partition has no majority of its replicas",
             };
-            return Err(Error::invalid_argument(format!(
-                "the node is needed: {reason}; restart the nodes that are down"
-            ))
-            .with("node", node)
-            .with("partition", partition)
-            .with("replicas", replicas)
-            .with("reachable", left));
+            let error = needed(node, reason, left);
+            return Err(error.with("partition", partition).with("replicas", replicas));
         }
     }
     Ok(())

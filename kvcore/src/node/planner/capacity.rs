@@ -1,131 +1,84 @@
 //! Per-node limits on incoming replicas: concurrent moves and free disk space.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use itertools::Itertools;
 
 use super::quorum::Group;
 use super::reasons::Reason;
-use crate::metadata::{Member, State};
+use super::{Round, timers};
 use crate::placement::Step;
 use crate::types::{NodeId, PartitionId};
 
 /// Concurrent incoming moves while ephemeral members are being replaced.
-const EVACUATION_MOVES: u32 = 4;
+const EVACUATION_MOVES: usize = 4;
 
-/// The remaining capacity of each reachable node for incoming replicas.
-pub(crate) struct MoveCapacity {
-    remaining: BTreeMap<NodeId, NodeCapacity>,
-    /// The nodes that get no replica for now, and why.
-    excluded: BTreeMap<NodeId, Reason>,
-    sizes: BTreeMap<PartitionId, u64>,
+/// Chooses the node for a step's new replica, if it has one. If the planned node is excluded or lacks space and the step is a
+/// repair, it falls back to the least loaded node with space, preferably in an unused zone.
+pub(super) fn assign(
+    round: &Round,
+    step: &Step,
+    serving: &BTreeSet<NodeId>,
+) -> Result<Option<NodeId>, Reason> {
+    let (Some(wanted), state) = (step.add, &round.snapshot.state) else { return Ok(None) };
+    let check = |node| check(round, node, step.partition, serving);
+    let Err(reason) = check(wanted) else { return Ok(Some(wanted)) };
+    let unusable = reason == Reason::NoSpace || check_usable(round, wanted).is_err();
+    if !unusable || step.remove.is_some_and(|node| state.is_active(node)) {
+        return Err(reason);
+    }
+    let held = Vec::from_iter(state.target_replicas(step.partition).iter().map(|it| it.node));
+    let stay = || held.iter().copied().filter(|node| Some(*node) != step.remove);
+    let zone = |node| state.members.get(&node).and_then(|member| member.zone.as_ref());
+    let free = state.storing().filter(|it| {
+        !held.contains(&it.node) && matches!(check(it.node), Ok(()) | Err(Reason::Busy))
+    });
+    // Prefer an unused zone or machine even if its nodes are busy now.
+    let best = free.min_by_key(|it| {
+        let same_zone = it.zone.is_some() && stay().map(zone).contains(&it.zone.as_ref());
+        let same_machine = stay().any(|other| state.share_machine(it.node, other));
+        let load = state.table.replicas_on(it.node) as u64 * 1_000_000;
+        (same_zone, same_machine, check(it.node).is_err(), load / u64::from(it.weight_milli.max(1)))
+    });
+    let node = best.ok_or(reason)?.node;
+    check(node).map(|()| Some(node))
 }
 
-struct NodeCapacity {
-    moves: usize,
-    /// `None` means unlimited.
-    free_bytes: Option<u64>,
+fn check_usable(Round { memory, .. }: &Round, node: NodeId) -> Result<(), Reason> {
+    match (memory.silent.at_least(node, timers::CONNECT), memory.abandoned.contains_key(&node)) {
+        (true, _) => Err(Reason::TargetSilent),
+        (_, true) => Err(Reason::TargetAbandoned),
+        _ => Ok(()),
+    }
 }
 
-impl MoveCapacity {
-    /// Starts from each node's free space and the configured move limit, and subtracts the moves in flight.
-    pub(crate) fn new(
-        state: &State,
-        serving: &BTreeSet<NodeId>,
-        free_space: &BTreeMap<NodeId, Option<u64>>,
-        sizes: BTreeMap<PartitionId, u64>,
-    ) -> MoveCapacity {
-        let least = if state.is_evacuating() { EVACUATION_MOVES } else { 1 };
-        let moves = state.tuning.moves_per_node.max(least) as usize;
-        let remaining = free_space.iter().map(|(node, free_bytes)| {
-            // One that does not serve may be starting its first replica.
-            let moves = if serving.contains(node) { moves } else { 0 };
-            (*node, NodeCapacity { moves, free_bytes: *free_bytes })
-        });
-        let mut capacity =
-            MoveCapacity { remaining: remaining.collect(), excluded: BTreeMap::new(), sizes };
-        for (partition, step) in &state.moves {
-            // A move without a quorum cannot finish, so it uses no capacity.
-            if let Some(incoming) =
-                step.add.filter(|_| Group::of(state, *partition).has_quorum(serving))
-            {
-                capacity.reserve(incoming.node, *partition);
-            }
-        }
-        capacity
-    }
-
-    pub(super) fn excluding(self, excluded: BTreeMap<NodeId, Reason>) -> MoveCapacity {
-        MoveCapacity { excluded, ..self }
-    }
-
-    /// Chooses the node for a step's new replica, if it has one, and reserves capacity there. If the planned node is excluded
-    /// or lacks space and the step is a repair, it falls back to the least loaded node with space, preferably in an unused zone.
-    pub(super) fn assign(&mut self, state: &State, step: &Step) -> Result<Option<NodeId>, Reason> {
-        let (Some(wanted), partition) = (step.add, step.partition) else { return Ok(None) };
-        let Err(reason) = self.try_reserve(wanted, partition) else { return Ok(Some(wanted)) };
-        let unusable = reason == Reason::NoSpace || self.excluded.contains_key(&wanted);
-        if !unusable || step.remove.is_some_and(|node| state.is_active(node)) {
-            return Err(reason);
-        }
-        let held = state.target_replicas(partition);
-        let holds = |node: NodeId| held.iter().any(|replica| replica.node == node);
-        let zone = |node: NodeId| state.members.get(&node).and_then(|member| member.zone.as_ref());
-        let stay =
-            held.iter().map(|replica| replica.node).filter(|node| Some(*node) != step.remove);
-        let zones: BTreeSet<&String> = stay.clone().filter_map(zone).collect();
-        let shared = |node: NodeId| {
-            let machine = stay.clone().any(|other| state.share_machine(node, other));
-            (zone(node).is_some_and(|zone| zones.contains(zone)), machine)
-        };
-        let mut free: Vec<&Member> = state.storing().collect();
-        free.retain(|it| !holds(it.node) && self.check_fit(it.node, partition).is_ok());
-        // Prefer an unused zone or machine even if its nodes are busy now.
-        let least = free.iter().map(|member| shared(member.node)).min();
-        free.retain(|member| Some(shared(member.node)) == least);
-        free.sort_by_key(|member| {
-            let held = state.table.replicas_on(member.node) as u64;
-            (held * 1_000_000 / u64::from(member.weight_milli.max(1)), member.node)
-        });
-        let otherwise = if free.is_empty() { reason } else { Reason::Busy };
-        let found = free.into_iter().find(|it| self.try_reserve(it.node, partition).is_ok());
-        found.map(|member| Some(member.node)).ok_or(otherwise)
-    }
-
-    /// Reserves capacity for a replica, if there is enough.
-    fn try_reserve(&mut self, node: NodeId, partition: PartitionId) -> Result<(), Reason> {
-        if self.check_fit(node, partition)?.moves == 0 {
-            return Err(Reason::Busy);
-        }
-        self.reserve(node, partition);
-        Ok(())
-    }
-
-    /// The capacity of a node that could take a partition, apart from its limit on moves.
-    fn check_fit(&self, node: NodeId, partition: PartitionId) -> Result<&NodeCapacity, Reason> {
-        if let Some(reason) = self.excluded.get(&node) {
-            return Err(*reason);
-        }
-        let capacity = self.remaining.get(&node).ok_or(Reason::TargetSilent)?;
-        match (capacity.free_bytes, self.sizes.get(&partition)) {
-            (Some(1..), None) => Err(Reason::UnknownSize),
-            (Some(free_bytes), size) if size.is_none_or(|size| free_bytes <= *size) => {
-                Err(Reason::NoSpace)
-            }
-            _ => Ok(capacity),
+/// Checks that a node can take a replica beside those that are moving to it.
+fn check(
+    round: &Round,
+    node: NodeId,
+    partition: PartitionId,
+    serving: &BTreeSet<NodeId>,
+) -> Result<(), Reason> {
+    check_usable(round, node)?;
+    let (state, size) = (&round.snapshot.state, |id| Some(round.snapshot.sizes.get(&id)?.bytes));
+    let report = round.snapshot.health.get(&node).ok_or(Reason::TargetSilent)?;
+    // A move without a quorum cannot finish, so it uses no capacity.
+    let incoming = (state.moves.iter())
+        .filter(|(id, it)| it.adds_replica_on(node) && Group::of(state, **id).has_quorum(serving));
+    let incoming = Vec::from_iter(incoming.map(|(id, _)| size(*id)));
+    // Memory has its own limit.
+    if report.full || report.room.is_some() {
+        match (report.space().saturating_sub(incoming.iter().flatten().sum()), size(partition)) {
+            (1.., None) => return Err(Reason::UnknownSize),
+            (free, size) if free <= size.unwrap_or(0) => return Err(Reason::NoSpace),
+            _ if incoming.contains(&None) => return Err(Reason::Busy),
+            _ => {}
         }
     }
-
-    fn reserve(&mut self, node: NodeId, partition: PartitionId) {
-        let Some(node_capacity) = self.remaining.get_mut(&node) else { return };
-        node_capacity.moves = node_capacity.moves.saturating_sub(1);
-        match (node_capacity.free_bytes, self.sizes.get(&partition)) {
-            (None, _) => {}
-            (Some(free_bytes), Some(size)) => {
-                node_capacity.free_bytes = Some(free_bytes.saturating_sub(*size))
-            }
-            // The remaining space is unknown.
-            (Some(_), None) => node_capacity.moves = 0,
-        }
-    }
+    let has_slot = incoming.len() < state.tuning.moves_per_node.max(1) as usize
+        || (incoming.len() < EVACUATION_MOVES && state.is_evacuating());
+    // One that does not serve may be starting its first replica.
+    (has_slot && serving.contains(&node)).then_some(()).ok_or(Reason::Busy)
 }
 
 #[cfg(test)]

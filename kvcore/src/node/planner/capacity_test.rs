@@ -1,99 +1,103 @@
+use std::sync::Arc;
+
 use super::*;
-use crate::metadata::Move;
+use crate::metadata::{Move, State};
+use crate::node::health::report::Size;
+use crate::node::planner::model::Model;
 use crate::node::planner::target::tests::{balanced_cluster, member};
+use crate::node::planner::{Memory, Snapshot};
 use crate::placement::Replica;
+use crate::rpc::message::Pong;
 use crate::types::ReplicaId;
+use crate::types::config::ClusterConfig;
+
+/// Assigns a step, given the free disk space of the nodes that report. All partitions but the 15th have 100 bytes.
+fn assigned(
+    state: &State,
+    space: &[(u64, Option<u64>)],
+    serving: &[u64],
+    step: Step,
+) -> Result<u64, Reason> {
+    let report = |&(node, room)| (NodeId(node), Pong { room, ..Pong::default() });
+    let size = |id| (PartitionId(id), Size { bytes: 100, ..Size::default() });
+    let snapshot = Snapshot {
+        state: Arc::new(state.clone()),
+        health: space.iter().map(report).collect(),
+        sizes: (0..15).map(size).collect(),
+        ..Model::new(ClusterConfig::default(), 1, false, None).snapshot(NodeId(1))
+    };
+    let memory = &mut Memory::default();
+    let round = Round { snapshot, memory, changes: Vec::new(), blocked: BTreeSet::new() };
+    assign(&round, &step, &serving.iter().copied().map(NodeId).collect()).map(|it| it.unwrap().0)
+}
+
+fn balance(partition: u16, to: u64) -> Step {
+    Step { partition: PartitionId(partition), add: Some(NodeId(to)), remove: Some(NodeId(1)) }
+}
+
+fn begin(state: &mut State, partition: u16, to: u64) {
+    let add = Some(Replica { id: ReplicaId(7), node: NodeId(to) });
+    state.moves.insert(PartitionId(partition), Move { add, remove: None, lost: false });
+}
 
 #[test]
 fn incoming_moves_are_limited_by_count_and_free_space() {
     let mut state = balanced_cluster(3, 16);
     state.tuning.moves_per_node = 2;
-    let sizes: BTreeMap<PartitionId, u64> = (0..16).map(|p| (PartitionId(p), 100)).collect();
-    let p = PartitionId;
-    let free_space =
-        BTreeMap::from([(NodeId(1), None), (NodeId(2), Some(250)), (NodeId(3), Some(100))]);
-    let all = (1..=3).map(NodeId).collect();
-    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
-    assert!(
-        capacity.try_reserve(NodeId(1), p(0)).is_ok()
-            && capacity.try_reserve(NodeId(1), p(1)).is_ok()
-    );
-    assert!(capacity.try_reserve(NodeId(1), p(2)).is_err(), "two at a time");
-    assert!(capacity.try_reserve(NodeId(2), p(0)).is_ok());
-    assert!(capacity.try_reserve(NodeId(3), p(0)).is_err(), "it would be full");
-    assert!(capacity.try_reserve(NodeId(4), p(0)).is_err(), "it cannot be reached");
-    // Moves in flight use capacity.
-    let add = Some(Replica { id: ReplicaId(7), node: NodeId(2) });
-    let step = Move { add, remove: None, lost: false };
-    state.moves.insert(p(5), step);
-    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
-    assert!(capacity.try_reserve(NodeId(2), p(0)).is_ok());
-    assert!(capacity.try_reserve(NodeId(2), p(1)).is_err());
-    // Unless their partition has no quorum.
-    let few = BTreeSet::from([NodeId(2)]);
-    assert!(Group::of(&state, p(5)).has_quorum(&all) && !Group::of(&state, p(5)).has_quorum(&few));
-    let mut capacity = MoveCapacity::new(&state, &few, &free_space, sizes);
-    assert!(
-        capacity.try_reserve(NodeId(2), p(0)).is_ok()
-            && capacity.try_reserve(NodeId(2), p(1)).is_ok()
-    );
+    let (space, all) = ([(1, None), (2, Some(150)), (3, Some(100))], [1, 2, 3]);
+    let to = |state: &State, node| assigned(state, &space, &all, balance(0, node));
+    assert_eq!(to(&state, 3), Err(Reason::NoSpace));
+    assert_eq!(to(&state, 4), Err(Reason::TargetSilent));
+    assert_eq!(to(&state, 2), Ok(2));
+    begin(&mut state, 5, 2);
+    assert_eq!(to(&state, 2), Err(Reason::NoSpace), "a move in flight uses space");
+    assert_eq!(assigned(&state, &space, &[2], balance(0, 2)), Ok(2), "unless it has no quorum");
+    begin(&mut state, 6, 1);
+    assert_eq!(to(&state, 1), Ok(1));
+    begin(&mut state, 7, 1);
+    assert_eq!(to(&state, 1), Err(Reason::Busy), "two at a time");
 }
 
 #[test]
 fn only_repairs_are_redirected_from_a_full_disk() {
     let mut state = balanced_cluster(6, 16);
-    let p = PartitionId(0);
-    let held: Vec<NodeId> = state.target_replicas(p).iter().map(|replica| replica.node).collect();
-    let others: Vec<u64> = (1..=6).filter(|node| !held.contains(&NodeId(*node))).collect();
+    let held = Vec::from_iter(state.target_replicas(PartitionId(0)).iter().map(|it| it.node.0));
+    let others = Vec::from_iter((1..=6).filter(|node| !held.contains(node)));
     let [full, near, far] = others[..] else { panic!("{others:?}") };
     // `near` shares a zone with a remaining replica; `far` does not.
-    let zone = |name: &str| Some(name.to_owned());
-    member(&mut state, held[1].0).zone = zone("a");
-    member(&mut state, near).zone = zone("a");
-    member(&mut state, far).zone = zone("b");
-    let all: BTreeSet<NodeId> = state.members.keys().copied().collect();
-    let free_space = |full: &[u64]| -> BTreeMap<NodeId, Option<u64>> {
-        let free_bytes = |node: &NodeId| Some(if full.contains(&node.0) { 0 } else { 1000 });
-        all.iter().map(|node| (*node, free_bytes(node))).collect()
+    for (node, zone) in [(held[1], "a"), (near, "a"), (far, "b")] {
+        member(&mut state, node).zone = Some(zone.into());
+    }
+    let (all, step) =
+        ([1, 2, 3, 4, 5, 6], Step { remove: Some(NodeId(held[0])), ..balance(0, full) });
+    let with = |state: &State, full: &[u64]| {
+        let space = all.map(|node| (node, Some(if full.contains(&node) { 0 } else { 1000 })));
+        assigned(state, &space, &all, step)
     };
-    let sizes = BTreeMap::from([(p, 100), (PartitionId(1), 100)]);
-    let step = Step { partition: p, add: Some(NodeId(full)), remove: Some(held[0]) };
-    let assigned = |state: &State, free_space| {
-        MoveCapacity::new(state, &all, &free_space, sizes.clone()).assign(state, &step)
-    };
-
-    assert_eq!(assigned(&state, free_space(&[])), Ok(Some(NodeId(full))));
-    assert_eq!(assigned(&state, free_space(&[full])), Err(Reason::NoSpace), "not a repair");
-    member(&mut state, held[0].0).dead = true;
-    assert_eq!(assigned(&state, free_space(&[])), Ok(Some(NodeId(full))));
-    assert_eq!(assigned(&state, free_space(&[full])), Ok(Some(NodeId(far))));
-    assert_eq!(assigned(&state, free_space(&[full, far])), Ok(Some(NodeId(near))));
-    assert_eq!(assigned(&state, free_space(&[full, far, near])), Err(Reason::NoSpace));
-    // A move waits for a busy or unreachable target.
-    let mut away = free_space(&[far]);
-    away.remove(&NodeId(full));
-    assert_eq!(assigned(&state, away), Err(Reason::TargetSilent));
-    let mut capacity = MoveCapacity::new(&state, &all, &free_space(&[]), sizes.clone());
-    assert!(capacity.try_reserve(NodeId(full), PartitionId(1)).is_ok());
-    assert_eq!(capacity.assign(&state, &step), Err(Reason::Busy));
+    assert_eq!(with(&state, &[]), Ok(full));
+    assert_eq!(with(&state, &[full]), Err(Reason::NoSpace), "not a repair");
+    member(&mut state, held[0]).dead = true;
+    assert_eq!(with(&state, &[]), Ok(full));
+    assert_eq!(with(&state, &[full]), Ok(far));
+    assert_eq!(with(&state, &[full, far]), Ok(near));
+    assert_eq!(with(&state, &[full, far, near]), Err(Reason::NoSpace));
+    // A move waits for an unreachable or busy target, and for a busy node in a better zone.
+    assert_eq!(assigned(&state, &[(near, None)], &all, step), Err(Reason::TargetSilent));
+    begin(&mut state, 1, full);
+    assert_eq!(with(&state, &[]), Err(Reason::Busy));
+    begin(&mut state, 2, far);
+    assert_eq!(with(&state, &[full]), Err(Reason::Busy));
 }
 
 #[test]
 fn a_partition_of_unknown_size_is_not_assigned_to_a_disk() {
     let mut state = balanced_cluster(4, 16);
-    let all: BTreeSet<NodeId> = state.members.keys().copied().collect();
-    let (one, other) = (NodeId(1), NodeId(2));
-    let free_space = BTreeMap::from([(one, Some(1000)), (other, None)]);
-    let (known, unknown) = (PartitionId(0), PartitionId(1));
-    let sizes = BTreeMap::from([(known, 100)]);
-    let mut capacity = MoveCapacity::new(&state, &all, &free_space, sizes.clone());
-    assert!(
-        capacity.try_reserve(one, unknown).is_err() && capacity.try_reserve(one, known).is_ok()
-    );
-    assert!(capacity.try_reserve(other, unknown).is_ok(), "memory has its own limit");
-    // An incoming replica of unknown size blocks further moves to its node.
     state.tuning.moves_per_node = 2;
-    let add = Some(Replica { id: ReplicaId(7), node: one });
-    state.moves.insert(unknown, Move { add, remove: None, lost: false });
-    assert!(MoveCapacity::new(&state, &all, &free_space, sizes).try_reserve(one, known).is_err());
+    let to =
+        |state: &State, step| assigned(state, &[(1, Some(1000)), (2, None)], &[1, 2, 3, 4], step);
+    assert_eq!(to(&state, balance(15, 1)), Err(Reason::UnknownSize));
+    assert_eq!(to(&state, balance(15, 2)), Ok(2), "memory has its own limit");
+    assert_eq!(to(&state, balance(0, 1)), Ok(1));
+    begin(&mut state, 15, 1);
+    assert_eq!(to(&state, balance(0, 1)), Err(Reason::Busy), "the remaining space is unknown");
 }

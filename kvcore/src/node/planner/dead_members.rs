@@ -41,15 +41,16 @@ pub(super) fn mark(round: &mut Round) {
         shorter.min(state.tuning.dead_node_timeout())
     };
     let unmarked = || state.members.values().filter(|it| !it.dead).map(|it| it.node);
-    let overdue = Vec::from_iter(unmarked().filter(|it| memory.silent.at_least(*it, timeout(*it))));
-    if overdue.is_empty() {
-        return;
-    }
+    let (overdue, recent): (Vec<_>, Vec<_>) = (unmarked().filter(|it| memory.silent.contains(*it)))
+        .partition(|it| memory.silent.at_least(*it, timeout(*it)));
     let holders = BTreeSet::from_iter(unmarked().filter(|node| state.holds(*node)));
     // The cluster recently ran without the short-lived members, so their replicas fit on the others.
     let lost = holders.iter().filter(|it| memory.silent.contains(**it) && !short_lived(**it));
     let replacements = available().filter(|(node, it)| it.newcomer || state.is_spare(**node));
     let lost = lost.count().saturating_sub(replacements.count());
+    if recent.iter().any(|node| holders.contains(node)) {
+        round.block(Reason::NotDeadYet, None);
+    }
     for node in overdue {
         if holders.contains(&node) && !state.tuning.may_mark_dead(lost, holders.len()) {
             round.block(Reason::MassFailure, None);

@@ -3,26 +3,28 @@
 //! A preferred leader may be farther than a replica that is to replace it. This hysteresis needs no state besides the
 //! metadata, so it survives a change of the metadata leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use itertools::Itertools;
 
 use crate::metadata::State;
-use crate::node::context::{NEAR, NodeHealth};
+use crate::node::context::{NEAR, Reports};
 use crate::placement::Assignment;
+use crate::rpc::message::Pong;
 use crate::types::{NodeId, PartitionId, level};
 
 /// Partitions, each with a node that should not lead it.
 pub(crate) type Avoided = BTreeSet<(PartitionId, NodeId)>;
 
 /// `health` has the reachable nodes.
-pub(super) fn avoided(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Avoided {
+pub(super) fn avoided(state: &State, health: &Reports) -> Avoided {
     let mut avoided = Avoided::new();
     if state.level < level::AUTO_PLACEMENT {
         return avoided;
     }
-    let zone = leader_zone(health.values().map(|it| it.leader_zone.as_str()));
+    let settings = health.values().map(|it| it.leader_zone.as_str()).filter(|it| !it.is_empty());
+    let zone = settings.sorted().dedup_with_count().max().map(|(_, most_common)| most_common);
     let can_lead =
         |node: &NodeId| health.get(node).is_some_and(|it| !(it.full || it.stalled || it.closing));
     let in_zone = |node: &NodeId| {
@@ -57,13 +59,8 @@ pub(super) fn without_moves(
     candidates.find(|node| placed.replica_on(*node).is_some() && !avoids(*node)).or(goal)
 }
 
-/// The most common non-empty `leader_zone` setting.
-fn leader_zone<'a>(settings: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    settings.filter(|zone| !zone.is_empty()).sorted().dedup_with_count().max().map(|(_, zone)| zone)
-}
-
 /// The round-trip time from one of the holders to the nearest majority of them, if that is known.
-fn to_quorum(report: Option<&NodeHealth>, holders: &[NodeId]) -> Option<Duration> {
+fn to_quorum(report: Option<&Pong>, holders: &[NodeId]) -> Option<Duration> {
     let others = report?.round_trips.iter().filter(|it| holders.contains(&NodeId(it.node)));
     let mut times = others
         .map(|it| Duration::from_micros(it.microseconds.into()))
@@ -102,23 +99,20 @@ mod tests {
     }
 
     /// Nodes 2 and 3 are `near_ms` apart, and `far_ms` from node 1.
-    fn reports(near_ms: u32, far_ms: u32, zone: &str) -> BTreeMap<NodeId, NodeHealth> {
+    fn reports(near_ms: u32, far_ms: u32, zone: &str) -> Reports {
         let report = |from: u64| {
             let to = |node| RoundTrip {
                 node,
                 microseconds: 1000 * if from.min(node) == 1 { far_ms } else { near_ms },
             };
             let round_trips = (1..=3).filter(|node| *node != from).map(to).collect();
-            (
-                NodeId(from),
-                NodeHealth { round_trips, leader_zone: zone.into(), ..NodeHealth::default() },
-            )
+            (NodeId(from), Pong { round_trips, leader_zone: zone.into(), ..Pong::default() })
         };
         (1..=3).map(report).collect()
     }
 
     /// Applies the goal, checks that it is stable, and counts each node's leaders.
-    fn settle(state: &mut State, health: &BTreeMap<NodeId, NodeHealth>) -> [usize; 3] {
+    fn settle(state: &mut State, health: &Reports) -> [usize; 3] {
         let RebalancePlan { partitions, goal, .. } =
             RebalancePlan::avoiding(state, &avoided(state, health));
         for (id, goal) in partitions.iter().zip(&goal.partitions) {

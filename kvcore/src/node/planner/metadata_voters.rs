@@ -59,7 +59,7 @@ fn across_zones(
         chosen.push(candidates.remove(next));
     }
     let survives = |voters: &[&Member]| {
-        let minority = |count: usize| 2 * count < voters.len();
+        let minority = |count: usize| is_quorum(voters.len() - count, voters.len());
         let zones = voters.iter().all(|it| minority(in_zone(voters, it)));
         (zones, voters.iter().all(|it| minority(on_machine(voters, it))))
     };
@@ -107,10 +107,8 @@ fn wanted(
     }
     let chosen = across_zones(state, candidates(state, voting, up));
     let established = |voters: &BTreeSet<ReplicaId>| {
-        let new = state
-            .storing()
-            .filter(|it| voters.contains(&it.metadata) && probation.contains(&it.node));
-        new.count() * 2 < voters.len()
+        let is_new = |id| state.metadata_member(id).is_some_and(|it| probation.contains(&it.node));
+        is_quorum(voters.iter().filter(|id| !is_new(**id)).count(), voters.len())
     };
     if chosen == *voting || established(&chosen) {
         return chosen;
@@ -146,12 +144,11 @@ fn candidates<'a>(
 /// The metadata leader's next step towards the target membership, or why it has to wait.
 pub(super) fn next_step(snapshot: &Snapshot) -> Result<Option<VoterStep>, Reason> {
     let Snapshot { state, metadata: now, .. } = snapshot;
-    let members = || state.members.values().map(|it| Replica { id: it.metadata, node: it.node });
     let known = |id| now.voters.contains(&id) || now.learners.contains(&id);
-    if let Some(learner) = members().find(|it| !known(it.id)) {
+    if let Some(learner) = state.metadata_replicas().find(|it| !known(it.id)) {
         return Ok(Some(VoterStep::AddLearner(learner)));
     }
-    let stale = &now.learners - &members().map(|it| it.id).collect();
+    let stale = &now.learners - &state.metadata_replicas().map(|it| it.id).collect();
     match next_change(snapshot) {
         Ok(None) | Err(_) if !stale.is_empty() => Ok(Some(VoterStep::RemoveLearners(stale))),
         step => step,
@@ -167,7 +164,7 @@ fn next_change(snapshot: &Snapshot) -> Result<Option<VoterStep>, Reason> {
     {
         return Ok(None);
     }
-    let member = |id: &ReplicaId| state.members.values().find(|it| it.metadata == *id);
+    let member = |id: &ReplicaId| state.metadata_member(*id);
     let is_ready = |it: &&Member| {
         caught_up.contains(&it.metadata) && !health.get(&it.node).is_some_and(|it| it.stalled)
     };

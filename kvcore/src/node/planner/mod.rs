@@ -6,7 +6,7 @@
 //! - `dead_members` marks and removes members; `spares` chooses the ephemeral members that store data.
 //! - `target` computes the target placement; `moves` starts and aborts the moves to it, within the limits of `capacity`.
 //! - `leader_location` keeps leaders near their quorum or in their zone; `skew` evens out bytes and request rates.
-//! - `split_policy` chooses the splits; `saturation` requests those for CPU load.
+//! - `split_policy` chooses the splits; `saturation` finds the CPU load that needs a split or a spare.
 //! - `metadata_voters` chooses the voters of the metadata group.
 //! - `reasons`: why a step is blocked; `admission`: whether a member may leave, be removed or become ready.
 
@@ -44,9 +44,10 @@ use tokio::time::Instant;
 
 use self::leader_location::Avoided;
 use self::metadata_voters::VoterStep;
-use self::reasons::{Blocked, Reason};
+use self::reasons::{Reason, list};
 pub(super) use self::snapshot::{Liveness, Snapshot};
 use crate::metadata::{Change, State};
+use crate::rpc::message::Blocked;
 use crate::types::{Epoch, NodeId, PartitionId, level};
 
 /// What the metadata leader is to do now.
@@ -56,16 +57,23 @@ pub(super) struct Plan {
     pub(super) changes: Vec<(Change, Option<&'static str>)>,
     /// To be taken after all changes.
     pub(super) voters: Option<VoterStep>,
-    pub(super) blocked: Vec<Blocked>,
+    /// The most serious first, each with its text.
+    pub(super) blocked: Vec<(Reason, Blocked)>,
 }
 
 /// The leader's state between rounds. From feature level 15 on, losing it may delay a change, but prevents none.
 #[derive(Default)]
 pub(super) struct Memory {
+    began: Option<Instant>,
     /// The members that neither serve nor are reached through a relay.
     silent: Since<NodeId>,
     full: Since<NodeId>,
     saturated: Since<PartitionId>,
+    /// For how long the storing members have been saturated together, and how many the load last needed, and when.
+    overloaded: Since<()>,
+    needed: Option<(usize, Instant)>,
+    /// Whether the last plan could not be carried out.
+    pub(super) failed: bool,
     blocked: Since<(Reason, Option<PartitionId>)>,
     /// The members that this leader last saw on probation after joining.
     short_lived: BTreeSet<NodeId>,
@@ -84,13 +92,8 @@ pub(super) struct Memory {
 }
 
 /// For how long each member of a set has been in it without interruption.
+#[derive(Default)]
 struct Since<T>(BTreeMap<T, (Instant, Duration)>);
-
-impl<T> Default for Since<T> {
-    fn default() -> Self {
-        Since(BTreeMap::new())
-    }
-}
 
 impl<T: Copy + Ord> Since<T> {
     fn update(&mut self, members: impl Iterator<Item = T>, now: Instant) {
@@ -105,10 +108,6 @@ impl<T: Copy + Ord> Since<T> {
     fn contains(&self, member: T) -> bool {
         self.0.contains_key(&member)
     }
-
-    fn members(&self) -> impl Iterator<Item = T> {
-        self.0.keys().copied()
-    }
 }
 
 /// Plans one round: repairs first, then drains, spreading, splits, balance and leaders.
@@ -117,9 +116,11 @@ pub(super) fn plan(snapshot: Snapshot, memory: &mut Memory) -> Plan {
     let silent =
         |node: &NodeId| matches!(snapshot.liveness(*node), Liveness::Down | Liveness::Linked);
     memory.silent.update(members().filter(silent), now);
-    memory.full.update(members().filter(|node| snapshot.free_bytes(*node) == Some(0)), now);
+    let full = snapshot.health.iter().filter(|(_, it)| it.full || it.room == Some(0));
+    memory.full.update(full.map(|(node, _)| *node), now);
 
     let mut round = Round { snapshot, memory, changes: Vec::new(), blocked: BTreeSet::new() };
+    round.blocked.extend(round.memory.failed.then_some((Reason::NotCommitted, None)));
     dead_members::mark(&mut round);
     spares::assign_roles(&mut round);
     dead_members::record_short_lived(&mut round);
@@ -141,14 +142,11 @@ pub(super) fn plan(snapshot: Snapshot, memory: &mut Memory) -> Plan {
     memory.blocked.update(blocked.iter().copied(), now);
     let by_reason = blocked.into_iter().chunk_by(|(reason, _)| *reason);
     let blocked = by_reason.into_iter().map(|(reason, steps)| {
-        let (steps, time) = (Vec::from_iter(steps), reason.warns_after());
-        let lasting =
-            time.is_some_and(|time| steps.iter().any(|it| memory.blocked.at_least(*it, time)));
-        Blocked {
-            reason,
-            partitions: steps.into_iter().filter_map(|(_, id)| id).collect(),
-            lasting,
-        }
+        let steps = Vec::from_iter(steps);
+        let warns = |it| reason.warns_after().is_some_and(|time| memory.blocked.at_least(it, time));
+        let partitions = list("partitions", steps.iter().filter_map(|(_, id)| *id));
+        let text = partitions.map_or_else(|| reason.to_string(), |it| format!("{reason} ({it})"));
+        (reason, Blocked { reason: text, lasting: steps.into_iter().any(warns) })
     });
     Plan { changes, voters, blocked: blocked.collect() }
 }

@@ -4,10 +4,9 @@
 
 use super::*;
 use crate::metadata::{NewMember, SplitStep};
-use crate::node::context::NodeHealth;
 use crate::node::health::report::Size;
 use crate::raft::Voters;
-use crate::rpc::message::RoundTrip;
+use crate::rpc::message::{Pong, RoundTrip};
 use crate::types::config::{ClusterConfig, Timers};
 use crate::types::{ClusterId, ReplicaId};
 
@@ -17,7 +16,7 @@ pub(super) const PARTITION_BYTES: u64 = 1 << 20;
 pub(super) struct Process {
     pub(super) liveness: Liveness,
     pub(super) started: Instant,
-    pub(super) report: NodeHealth,
+    pub(super) report: Pong,
 }
 
 pub(super) struct Model {
@@ -27,7 +26,7 @@ pub(super) struct Model {
     pub(super) leader: NodeId,
     pub(super) memory: Memory,
     pub(super) now: Instant,
-    pub(super) blocked: Vec<Blocked>,
+    pub(super) blocked: Vec<(Reason, Blocked)>,
     /// Operations per second, for the partitions that have any.
     pub(super) rates: BTreeMap<PartitionId, u64>,
 }
@@ -78,8 +77,8 @@ impl Model {
 
     pub(super) fn start(&mut self, node: NodeId) {
         let first_start = !self.processes.contains_key(&node);
-        let (newcomer, free_bytes) = (!self.state.holds(node), Some(1 << 40));
-        let report = NodeHealth { first_start, newcomer, free_bytes, ..NodeHealth::default() };
+        let (newcomer, room) = (!self.state.holds(node), Some(1 << 40));
+        let report = Pong { first_start, newcomer, room, ..Pong::default() };
         self.processes
             .insert(node, Process { liveness: Liveness::Serving, started: self.now, report });
     }
@@ -124,8 +123,8 @@ impl Model {
             let others = peers.into_iter().filter(|peer| *peer != node);
             let round_trips =
                 others.map(|it| RoundTrip { node: it.0, microseconds: 100 }).collect();
-            let uptime = Some(self.now - *started);
-            (node, NodeHealth { uptime, bytes, round_trips, ..report.clone() })
+            let uptime_ms = Some((self.now - *started).as_millis() as u64);
+            (node, Pong { uptime_ms, bytes, round_trips, ..report.clone() })
         };
         let led = state.table.iter().filter(|(id, _)| self.most_work(&self.holders(*id)));
         let sizes = led.map(|(id, placed)| {
@@ -180,7 +179,7 @@ impl Model {
     }
 
     fn carry_out(&mut self, Plan { changes, voters, blocked }: Plan) {
-        assert!(blocked.iter().all(|it| it.reason != Reason::Refused), "{changes:?}");
+        assert!(blocked.iter().all(|it| it.0 != Reason::Refused), "{changes:?}");
         self.blocked = blocked;
         for (change, _) in changes {
             if let Change::RemoveEmpty { node } | Change::Remove { node } = change {

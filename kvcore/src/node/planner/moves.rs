@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools;
 
-use super::capacity::MoveCapacity;
 use super::quorum::Group;
 use super::reasons::Reason;
 use super::target::RebalancePlan;
-use super::{Liveness, Round, leader_location, timers};
+use super::{Liveness, Round, capacity, leader_location, timers};
 use crate::metadata::{Change, State};
 use crate::placement::Step;
 use crate::types::{Bug, NodeId, PartitionId, injected};
@@ -86,15 +85,9 @@ fn record_abandoned(round: &mut Round, state: &State) {
 }
 
 fn begin(round: &mut Round, state: &State, steps: &[Step]) {
-    let Round { snapshot, memory, .. } = &*round;
+    let snapshot = &round.snapshot;
     let serving = snapshot.reached(Liveness::Serving);
     let (dependable, probation) = (snapshot.dependable(), snapshot.on_probation());
-    let abandoned = memory.abandoned.keys().map(|node| (*node, Reason::TargetAbandoned));
-    let silent = memory.silent.members().filter(|it| memory.silent.at_least(*it, timers::CONNECT));
-    let excluded = abandoned.chain(silent.map(|node| (node, Reason::TargetSilent))).collect();
-    let free_space = snapshot.health.keys().map(|it| (*it, snapshot.free_bytes(*it))).collect();
-    let sizes = snapshot.sizes.iter().map(|(id, size)| (*id, size.bytes)).collect();
-    let mut capacity = MoveCapacity::new(state, &serving, &free_space, sizes).excluding(excluded);
     let (paused, evacuating, waits) =
         (state.tuning.paused, state.is_evacuating(), snapshot.drains_wait());
     let factor = usize::from(state.scaling().replication_factor);
@@ -120,8 +113,14 @@ fn begin(round: &mut Round, state: &State, steps: &[Step]) {
         })
     };
     let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
-    for &partition in begun.iter().filter(|it| !Group::of(state, **it).has_quorum(&serving)) {
-        round.block(Reason::NoQuorum, partition);
+    for (&partition, step) in &state.moves {
+        if !Group::of(state, partition).has_quorum(&serving) {
+            round.block(Reason::NoQuorum, partition);
+        } else if step.add.is_some_and(|it| !dependable.contains(&it.node)) {
+            round.block(Reason::TargetSilent, partition);
+        } else if !Group::after(state, partition, None).has_quorum(&dependable) {
+            round.block(Reason::NoQuorumAfterwards, partition);
+        }
     }
     let mut blocked = BTreeMap::new();
     // Missing replicas first, then unreachable ones.
@@ -133,7 +132,7 @@ fn begin(round: &mut Round, state: &State, steps: &[Step]) {
         // A replica that has no place yet also blocks the removals from its partition.
         let assigned = check(step).and_then(|()| {
             begun.insert(partition);
-            capacity.assign(state, step)
+            capacity::assign(round, step, &serving)
         });
         match assigned {
             Ok(add) => {

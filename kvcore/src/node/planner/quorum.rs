@@ -36,9 +36,7 @@ impl Group {
 
     /// The metadata group with these voters. A removed member counts until the group's membership changes.
     pub(super) fn metadata(state: &State, voters: &BTreeSet<ReplicaId>) -> Group {
-        let node =
-            |id: &ReplicaId| state.members.values().find(|it| it.metadata == *id).map(|it| it.node);
-        Group(vec![voters.iter().map(node).collect()])
+        Group(vec![voters.iter().map(|id| Some(state.metadata_member(*id)?.node)).collect()])
     }
 
     /// The working voters and all voters of the first set without a quorum among the `working` nodes.

@@ -1,16 +1,18 @@
-//! Finds the partitions of an `auto` cluster that a split would give more CPU.
+//! Finds the CPU load that needs another storing member, and the partitions of an `auto` cluster that need a split.
 //!
 //! A split cannot be undone and makes every call more expensive, so it needs both a saturated leader and an idle core.
 
-use std::collections::BTreeMap;
+use itertools::Itertools;
 
+use super::Snapshot;
 use super::leader_location::Avoided;
 use super::skew::MIN_RATE;
 use super::split_policy::has_most_of_parent;
 use crate::metadata::State;
-use crate::node::context::NodeHealth;
-use crate::node::health::report::Size;
-use crate::types::{NodeId, PartitionId, limits};
+use crate::node::context::Reports;
+use crate::node::health::report::Sizes;
+use crate::rpc::message::Pong;
+use crate::types::{PartitionId, limits};
 
 /// The worker utilization, in percent, at which a node is saturated.
 const SATURATED: u32 = 85;
@@ -19,11 +21,33 @@ const APPLY_SATURATED: u32 = 50;
 /// The utilization up to which a node can take more work.
 const UNSATURATED: u32 = 60;
 
+/// Whether a node can take more work.
+pub(super) fn has_capacity(report: &Pong) -> bool {
+    report.cpu.is_some_and(|cpu| cpu.idle_core && cpu.busy_percent <= UNSATURATED)
+}
+
+/// How many of the storing members their load needs, and whether it saturates one while no other could take more.
+///
+/// A worker that waits for a core counts as busy, so the load must also come with requests.
+pub(super) fn storing_load(Snapshot { state, health, sizes, .. }: &Snapshot) -> (usize, bool) {
+    let busy = Vec::from_iter(
+        state.storing().filter_map(|it| Some(health.get(&it.node)?.cpu?.busy_percent)),
+    );
+    let requests: u64 = sizes.values().map(|size| size.requests).sum();
+    match busy.iter().minmax().into_option().filter(|_| requests >= MIN_RATE) {
+        Some((least, most)) => {
+            let needed = busy.iter().sum::<u32>().div_ceil(UNSATURATED) as usize;
+            (needed.min(busy.len()), *most >= SATURATED && *least > UNSATURATED)
+        }
+        None => (0, false),
+    }
+}
+
 /// The partitions that would gain from a split now.
 pub(super) fn saturated(
     state: &State,
-    sizes: &BTreeMap<PartitionId, Size>,
-    health: &BTreeMap<NodeId, NodeHealth>,
+    sizes: &Sizes,
+    health: &Reports,
     avoided: &Avoided,
 ) -> Vec<PartitionId> {
     let layout = &state.table.layout;
@@ -33,39 +57,32 @@ pub(super) fn saturated(
     let wide =
         layout.leaves().filter(|id| enabled && layout.divisor(*id) < limits::DEFAULT_PARTITIONS);
     let unrequested = wide.filter(|id| !state.scale.requested.contains(id));
-    unrequested.filter(|id| would_gain(state, *id, sizes, health, avoided)).collect()
-}
-
-fn would_gain(
-    state: &State,
-    partition: PartitionId,
-    sizes: &BTreeMap<PartitionId, Size>,
-    health: &BTreeMap<NodeId, NodeHealth>,
-    avoided: &Avoided,
-) -> bool {
-    let Some(size) = sizes.get(&partition) else { return false };
-    let all: u64 = sizes.values().filter(|it| it.leader == size.leader).map(|it| it.requests).sum();
-    let cpu = |node| health.get(&node).map(|it| it.cpu);
-    let has_capacity =
-        |node| cpu(node).is_some_and(|it| it.idle_core && it.busy_percent <= UNSATURATED);
-    let on_another_node = cpu(size.leader).is_some_and(|it| it.busy_percent >= SATURATED)
-        && 3 * size.requests > all
-        && (state.target_replicas(partition).iter())
-            .any(|it| has_capacity(it.node) && !avoided.contains(&(partition, it.node)));
-    // The mean of the workers is below the time of one task only if there are several.
-    let on_another_core = size.apply_percent >= APPLY_SATURATED
-        && has_capacity(size.leader)
-        && cpu(size.leader).is_some_and(|it| it.busy_percent < size.apply_percent);
-    (on_another_node || on_another_core)
-        && size.requests >= MIN_RATE
-        && !has_most_of_parent(&state.table.layout, sizes, partition, |it| it.requests)
+    let cpu = |node| health.get(&node).and_then(|it| it.cpu);
+    let has_capacity = |node| health.get(&node).is_some_and(has_capacity);
+    let would_gain = |&id: &PartitionId| {
+        let Some(size) = sizes.get(&id).filter(|it| it.requests >= MIN_RATE) else { return false };
+        let led = sizes.values().filter(|it| it.leader == size.leader);
+        let may_lead = |node| has_capacity(node) && !avoided.contains(&(id, node));
+        let on_another_node = cpu(size.leader).is_some_and(|it| it.busy_percent >= SATURATED)
+            && 3 * size.requests > led.map(|it| it.requests).sum()
+            && state.target_replicas(id).iter().any(|it| may_lead(it.node));
+        // The mean of the workers is below the time of one task only if there are several.
+        let on_another_core = size.apply_percent >= APPLY_SATURATED
+            && has_capacity(size.leader)
+            && cpu(size.leader).is_some_and(|it| it.busy_percent < size.apply_percent);
+        (on_another_node || on_another_core)
+            && !has_most_of_parent(layout, sizes, id, |it| it.requests)
+    };
+    unrequested.filter(would_gain).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::health::report::Size;
     use crate::node::planner::split_policy::tests::auto_cluster;
     use crate::rpc::message::CpuLoad;
+    use crate::types::NodeId;
 
     /// The splits if node 1 leads partitions with these request rates, and the nodes are this busy.
     fn splits(
@@ -78,9 +95,9 @@ mod tests {
         let size =
             |&requests| Size { requests, apply_percent, leader: NodeId(1), ..Size::default() };
         let sizes = state.table.layout.leaves().zip(rates.iter().map(size)).collect();
-        let reports = busy.map(|busy_percent| NodeHealth {
-            cpu: CpuLoad { busy_percent, idle_core },
-            ..NodeHealth::default()
+        let reports = busy.map(|busy_percent| Pong {
+            cpu: Some(CpuLoad { busy_percent, idle_core }),
+            ..Pong::default()
         });
         let health = (1..).map(NodeId).zip(reports).collect();
         saturated(state, &sizes, &health, &Avoided::new()).len()

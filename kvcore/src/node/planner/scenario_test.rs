@@ -61,6 +61,7 @@ fn command(model: &mut Model, verb: &str, given: &Arguments) {
                 .rescale(Rescale { replication_factor, auto_split, split_size: None })
                 .unwrap();
         }
+        "fail" => model.memory.failed = given.has("commits"),
         "split" => model
             .commit(Change::RequestSplit { partition: PartitionId(given.0[0].parse().unwrap()) }),
         _ => given.nodes().into_iter().for_each(|node| node_command(model, verb, node, given)),
@@ -77,6 +78,10 @@ fn node_command(model: &mut Model, verb: &str, node: NodeId, given: &Arguments) 
         "fill" => model.process(node).report.full = true,
         "free" => model.process(node).report.full = false,
         "leader-zone" => model.process(node).report.leader_zone = given.value("zone").unwrap(),
+        "cpu" => {
+            let (busy_percent, idle_core) = (given.value("busy").unwrap(), given.has("idle-core"));
+            model.process(node).report.cpu = Some(message::CpuLoad { busy_percent, idle_core });
+        }
         "elect" => model.elect(node),
         "drain" => {
             model.process(node).report.awaits_members = given.has("awaiting");
@@ -127,8 +132,8 @@ fn query(model: &mut Model, verb: &str, given: &Arguments) -> String {
             state.table.iter().map(|(id, _)| zones(id)).min().unwrap().to_string()
         }
         "blocked" | "warnings" => {
-            let shown = model.blocked.iter().filter(|it| it.lasting || verb == "blocked");
-            let texts = shown.map(|it| message::Blocked::from(it).reason);
+            let shown = model.blocked.iter().filter(|(_, it)| it.lasting || verb == "blocked");
+            let texts = shown.map(|(_, it)| &it.reason);
             texts.map(|it| it.split([';', '(']).next().unwrap().trim().to_owned()).join(" | ")
         }
         _ => panic!("unknown query {verb}"),

@@ -2,15 +2,13 @@
 //!
 //! An exchange is made only if the placement by counts would leave its result alone, so the two never undo each other.
 
-use std::collections::BTreeMap;
+use itertools::Itertools;
 
 use super::leader_location::Avoided;
-use super::{Round, timers};
-use crate::metadata::{Change, State};
-use crate::node::context::NodeHealth;
-use crate::node::health::report::Size;
-use crate::placement::{Shift, rebalance_candidates, target_on_machines};
-use crate::types::{NodeId, PartitionId};
+use super::{Round, Snapshot, target, timers};
+use crate::metadata::Change;
+use crate::placement::{Shift, rebalance_candidates};
+use crate::types::NodeId;
 
 /// A node's excess is ignored below these.
 const MIN_BYTES: u64 = 64 * 1024 * 1024;
@@ -30,7 +28,7 @@ pub(super) fn even_out(round: &mut Round) {
         return;
     }
     memory.compared = Some(snapshot.now);
-    let exchanges = exchanges(&state, &snapshot.sizes, &snapshot.health, &memory.avoided);
+    let exchanges = exchanges(snapshot, &memory.avoided);
     let due = exchanges.into_iter().zip(&mut memory.skewed).find_map(|(changes, skewed)| {
         *skewed = if changes.is_empty() { 0 } else { *skewed + 1 };
         (*skewed >= timers::COMPARISONS).then_some(changes)
@@ -42,9 +40,7 @@ pub(super) fn even_out(round: &mut Round) {
 
 /// The changes that would even out the bytes and the request rates. Each is empty if they are even enough.
 fn exchanges(
-    state: &State,
-    sizes: &BTreeMap<PartitionId, Size>,
-    health: &BTreeMap<NodeId, NodeHealth>,
+    Snapshot { state, sizes, health, .. }: &Snapshot,
     avoided: &Avoided,
 ) -> [Vec<Change>; 2] {
     let (members, mut ids) = (state.weighted(), Vec::new());
@@ -58,56 +54,36 @@ fn exchanges(
         rates.push(size.requests);
     }
     let avoids = |at: usize, node| ids.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
-    let goals = |held: &[Vec<NodeId>], preferred: &[Option<NodeId>]| {
-        let factor = state.scaling().replication_factor;
-        target_on_machines(
-            held,
-            preferred,
-            &members,
-            &state.machines,
-            factor,
-            state.config.vnodes,
-            &avoids,
-        )
-        .partitions
-    };
     let holds = |at: usize, node: NodeId| held.get(at).is_some_and(|nodes| nodes.contains(&node));
     let fits = |at: usize, node: NodeId| {
-        let free_bytes = health
-            .get(&node)
-            .filter(|it| !it.full)
-            .map(|it| it.free_bytes.unwrap_or(it.free_memory));
-        !holds(at, node) && free_bytes > bytes.get(at).map(|bytes| 2 * bytes)
+        let space = health.get(&node).map(|it| it.space());
+        !holds(at, node) && space > bytes.get(at).map(|bytes| 2 * bytes)
     };
-    let moves = rebalance_candidates(&bytes, &held, &members, &fits, MIN_BYTES).into_iter().find(
-        |shifts| {
-            let mut after = held.clone();
-            for Shift { partition, from, to } in shifts {
-                let nodes = after.get_mut(*partition).into_iter().flatten();
-                nodes.filter(|node| *node == from).for_each(|node| *node = *to);
-            }
-            let same = |goal: &[NodeId], nodes: &[NodeId]| {
-                goal.len() == nodes.len() && goal.iter().all(|node| nodes.contains(node))
-            };
-            goals(&after, &preferred)
-                .iter()
-                .zip(&after)
-                .all(|(goal, nodes)| same(&goal.nodes, nodes))
-        },
-    );
+    let keeps_replicas = |shifts: &Vec<Shift>| {
+        let mut after = held.clone();
+        for Shift { partition, from, to } in shifts {
+            let nodes = after.get_mut(*partition).into_iter().flatten();
+            nodes.filter(|node| *node == from).for_each(|node| *node = *to);
+        }
+        let goals = target::goal(state, &after, &preferred, avoided).partitions;
+        goals.iter().zip(&after).all(|(goal, it)| goal.nodes.iter().sorted().eq(it.iter().sorted()))
+    };
+    let moves = rebalance_candidates(&bytes, &held, &members, &fits, MIN_BYTES);
     let leaders: Vec<_> = preferred.iter().map(|node| Vec::from_iter(*node)).collect();
     let follows = |at: usize, node| {
         holds(at, node) && !avoids(at, node) && preferred.get(at) != Some(&Some(node))
     };
-    let transfers = rebalance_candidates(&rates, &leaders, &members, &follows, MIN_RATE)
-        .into_iter()
-        .find(|shifts| {
-            let mut after = preferred.clone();
-            for shift in shifts {
-                after.get_mut(shift.partition).into_iter().for_each(|node| *node = Some(shift.to));
-            }
-            goals(&held, &after).iter().map(|goal| &goal.preferred).eq(&after)
-        });
+    let keeps_leaders = |shifts: &Vec<Shift>| {
+        let mut after = preferred.clone();
+        for shift in shifts {
+            after.get_mut(shift.partition).into_iter().for_each(|node| *node = Some(shift.to));
+        }
+        let goals = target::goal(state, &held, &after, avoided).partitions;
+        goals.iter().map(|goal| &goal.preferred).eq(&after)
+    };
+    let transfers = rebalance_candidates(&rates, &leaders, &members, &follows, MIN_RATE);
+    let (moves, transfers) =
+        (moves.into_iter().find(keeps_replicas), transfers.into_iter().find(keeps_leaders));
     let moves = moves.into_iter().flatten().filter_map(|Shift { partition, from, to }| {
         let partition = *ids.get(partition)?;
         let remove = Some(state.hosted(partition, from)?);

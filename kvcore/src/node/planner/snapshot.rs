@@ -7,11 +7,11 @@ use itertools::Itertools;
 use tokio::time::Instant;
 
 use crate::metadata::State;
-use crate::node::context::{ClusterView, NodeHealth};
-use crate::node::health::report::Size;
+use crate::node::context::{ClusterView, Reports};
+use crate::node::health::report::Sizes;
 use crate::raft::Voters;
 use crate::types::config::Timers;
-use crate::types::{Bug, NodeId, PartitionId, ReplicaId, injected};
+use crate::types::{Bug, NodeId, ReplicaId, injected};
 
 /// How well the observer reaches a member, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,8 +33,8 @@ pub(crate) struct Snapshot {
     pub(crate) replica: ReplicaId,
     pub(crate) liveness: BTreeMap<NodeId, Liveness>,
     /// The reports of the linked members.
-    pub(crate) health: BTreeMap<NodeId, NodeHealth>,
-    pub(crate) sizes: BTreeMap<PartitionId, Size>,
+    pub(crate) health: Reports,
+    pub(crate) sizes: Sizes,
     /// The metadata group's membership, and on its leader the replicas that could commit.
     pub(crate) metadata: Voters,
     pub(crate) caught_up: BTreeSet<ReplicaId>,
@@ -60,7 +60,7 @@ impl Snapshot {
             false => Liveness::Down,
         };
         let (members, replica) = (|| state.members.keys().copied(), group.tag().replica);
-        let replicas = state.members.values().map(|member| member.metadata);
+        let replicas = state.metadata_replicas().map(|it| it.id);
         Snapshot {
             observer: cluster.node,
             replica,
@@ -95,19 +95,14 @@ impl Snapshot {
         linked
     }
 
-    /// A member's free disk space; `None` if it has no disk or has not reported.
-    pub(super) fn free_bytes(&self, node: NodeId) -> Option<u64> {
-        self.health.get(&node).and_then(|it| if it.full { Some(0) } else { it.free_bytes })
-    }
-
     /// The storing members that have started recently, or may have. The cluster's first `replication_factor` are exempt.
     pub(super) fn on_probation(&self) -> BTreeSet<NodeId> {
-        let state = &self.state;
+        let (state, probation) = (&self.state, self.state.tuning.probation());
         let first = state.replication_factor().saturating_sub(state.removed.len());
         let later = state.members.values().sorted_by_key(|member| member.metadata).skip(first);
         let storing =
             later.filter(|it| it.is_active() && !state.is_spare(it.node)).map(|it| it.node);
-        let is_new = |node: &NodeId| self.health.get(node).is_none_or(|it| it.is_new(state));
+        let is_new = |node: &NodeId| self.health.get(node).is_none_or(|it| it.is_newer(probation));
         storing.filter(|node| is_new(node) && !injected(Bug::NoProbation)).collect()
     }
 

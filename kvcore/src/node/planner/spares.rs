@@ -1,31 +1,61 @@
 //! Assigns ephemeral members the storing or spare role. Pure functions of the metadata and the nodes' reports.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use itertools::Itertools;
 
-use super::Round;
+use super::reasons::Reason;
+use super::{Round, Snapshot, saturation, timers};
 use crate::metadata::{Change, Member, Role, State};
-use crate::node::context::NodeHealth;
-use crate::types::NodeId;
+use crate::node::context::Reports;
+use crate::rpc::message::Pong;
 
 /// Promotes or demotes ephemeral members.
 pub(super) fn assign_roles(round: &mut Round) {
+    if round.snapshot.state.ephemeral.roles.is_empty() {
+        return;
+    }
+    let needed = follow_load(round);
     // Bounded, because the reports do not change meanwhile.
     for _ in 0..round.snapshot.state.scaling().replication_factor {
-        let Some(change) = next_change(&round.snapshot.state, &round.snapshot.health) else {
-            break;
-        };
+        let Snapshot { state, health, now, .. } = &round.snapshot;
+        // A new leader has yet to see the load.
+        let waits = *now - *round.memory.began.get_or_insert(*now) < state.tuning.probation();
+        let due = |it: &Change| !waits || !matches!(it, Change::Assign { role: Role::Spare, .. });
+        let Some(change) = next_change(state, health, needed).filter(due) else { break };
         round.propose(change, "changed the role of an ephemeral member");
     }
 }
 
-/// The next change of a role, if one is due. `health` has the reachable nodes.
-fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<Change> {
-    if state.ephemeral.roles.is_empty() {
-        return None;
+/// Promotes a spare if the storing members stay saturated. Returns how many the load needs, which falls by one at a time.
+fn follow_load(round: &mut Round) -> usize {
+    let (state, Round { snapshot, memory, .. }) = (round.state(), &mut *round);
+    let ((mut needed, saturated), now) = (saturation::storing_load(snapshot), snapshot.now);
+    let settled = state.moves.is_empty() && state.scale.splits.is_empty() && !state.tuning.paused;
+    memory.overloaded.update((saturated && settled).then_some(()).into_iter(), now);
+    if memory.overloaded.at_least((), timers::SATURATION) {
+        let (storing, mut idle) = (Vec::from_iter(state.storing()), snapshot.health.clone());
+        idle.retain(|_, it| {
+            saturation::has_capacity(it) && !it.closing && !it.is_newer(state.tuning.probation())
+        });
+        match best_spare(&state, &storing, &idle) {
+            Some((&Member { node, .. }, _)) => {
+                (needed, memory.overloaded) = (storing.len() + 1, Default::default());
+                let message = "promoted a spare, because the storing members are saturated";
+                round.propose(Change::Assign { node, role: Role::Storing }, message);
+            }
+            None => round.block(Reason::NoIdleSpare, None),
+        }
     }
+    let (held, since) = round.memory.needed.get_or_insert((needed, now));
+    if needed >= *held || now - *since >= timers::SCALE_IN {
+        (*held, *since) = (needed.max(held.saturating_sub(1)), now);
+    }
+    *held
+}
+
+/// The next change of a role, if one is due. `health` has the reachable nodes, and the load has `needed` so many members.
+fn next_change(state: &State, health: &Reports, needed: usize) -> Option<Change> {
     if !state.members.values().any(Member::is_active) {
         // The member that was to keep the data has died, so one of those that drain must.
         let draining = health.keys().filter(|node| state.is_draining(**node));
@@ -36,7 +66,8 @@ fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<C
     let factor = usize::from(state.scaling().replication_factor);
     let best = best_spare(state, &storing, health);
     let promote = |spare: &Member| Change::Assign { node: spare.node, role: Role::Storing };
-    if storing.len() < factor {
+    let least = factor.max(needed);
+    if storing.len() < least {
         return best.map(|(spare, _)| promote(spare));
     }
     // The other changes are optional, and wait for repairs.
@@ -52,7 +83,7 @@ fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<C
     };
     let now = spread(&mut storing.iter().copied());
     if let Some((spare, report)) = best
-        && !report.is_new(state)
+        && !report.is_newer(state.tuning.probation())
         && state.moves.is_empty()
         && (!fits(bytes, storing.len())
             || spread(&mut storing.iter().copied().chain([spare])) > now)
@@ -60,7 +91,7 @@ fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<C
         return Some(promote(spare));
     }
     // With a margin, so that a size near the limit does not move data back and forth.
-    if storing.len() == factor || !fits(bytes.saturating_add(bytes / 2), storing.len() - 1) {
+    if storing.len() == least || !fits(bytes.saturating_add(bytes / 2), storing.len() - 1) {
         return None;
     }
     let dispensable = storing.iter().map(|it| it.node).filter(|node| {
@@ -72,8 +103,8 @@ fn next_change(state: &State, health: &BTreeMap<NodeId, NodeHealth>) -> Option<C
 }
 
 /// The bytes that a node should hold at most: half of its space, and well within what it can drain.
-fn capacity(report: &NodeHealth) -> u64 {
-    let space = report.free_bytes.unwrap_or(report.free_memory).saturating_add(report.bytes);
+fn capacity(report: &Pong) -> u64 {
+    let space = report.space().saturating_add(report.bytes);
     (space / 2).min(report.drain_bytes.map_or(u64::MAX, |bytes| bytes / 4 * 3))
 }
 
@@ -92,23 +123,24 @@ fn domains<'a>(state: &State, members: impl Iterator<Item = &'a Member>) -> [usi
 fn best_spare<'a>(
     state: &'a State,
     storing: &[&Member],
-    health: &'a BTreeMap<NodeId, NodeHealth>,
-) -> Option<(&'a Member, &'a NodeHealth)> {
+    health: &'a Reports,
+) -> Option<(&'a Member, &'a Pong)> {
     let spares = state.members.values().filter(|it| it.is_active() && state.is_spare(it.node));
     let reported = spares.filter_map(|spare| Some((spare, health.get(&spare.node)?)));
     let drains = state.members.keys().any(|it| state.is_draining(*it) && state.holds(*it));
     reported.filter(|(_, it)| !it.full && !it.stalled).min_by_key(|(spare, report)| {
-        let new = report.is_new(state) && !(drains && report.first_start && !report.newcomer);
+        let new = report.is_newer(state.tuning.probation())
+            && !(drains && report.first_start && !report.newcomer);
         let domains = domains(state, storing.iter().copied().chain([*spare]));
-        (report.closing, new, Reverse((domains, report.uptime.filter(|_| new), spare.metadata)))
+        (report.closing, new, Reverse((domains, report.uptime_ms.filter(|_| new), spare.metadata)))
     })
 }
 
 /// For previews: promotes the spares that the replication factor needs.
 pub(crate) fn assume_promoted(state: &mut State) {
-    let health = state.members.keys().map(|node| (*node, NodeHealth::default())).collect();
+    let health = state.members.keys().map(|node| (*node, Pong::default())).collect();
     while state.storing().count() < state.scaling().replication_factor.into()
-        && let Some(Change::Assign { node, role }) = next_change(state, &health)
+        && let Some(Change::Assign { node, role }) = next_change(state, &health, 0)
     {
         state.ephemeral.roles.insert(node, role);
     }

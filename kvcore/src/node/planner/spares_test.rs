@@ -1,24 +1,23 @@
-use std::time::Duration;
-
 use super::*;
 use crate::node::planner::target::tests::{balanced_cluster, member};
+use crate::types::NodeId;
 
 /// Members 1 to 3 hold 100 bytes each, and 4 to 6 are spares. All have run for an hour.
-fn cluster() -> (State, BTreeMap<NodeId, NodeHealth>) {
-    let (mut state, mut health) = (balanced_cluster(3, 8), BTreeMap::new());
+fn cluster() -> (State, Reports) {
+    let (mut state, mut health) = (balanced_cluster(3, 8), Reports::new());
     state.members = balanced_cluster(6, 8).members;
     for node in (1..=6).map(NodeId) {
         let (role, bytes) = if node.0 <= 3 { (Role::Storing, 100) } else { (Role::Spare, 0) };
         state.ephemeral.roles.insert(node, role);
-        let (uptime, free_bytes) = (Some(Duration::from_secs(3600)), Some(1000));
-        health.insert(node, NodeHealth { uptime, free_bytes, bytes, ..NodeHealth::default() });
+        let (uptime_ms, room) = (Some(3_600_000), Some(1000));
+        health.insert(node, Pong { uptime_ms, room, bytes, ..Pong::default() });
     }
     (state, health)
 }
 
-fn storing(state: &mut State, health: &BTreeMap<NodeId, NodeHealth>) -> Vec<u64> {
+fn storing(state: &mut State, health: &Reports) -> Vec<u64> {
     for _ in 0..10 {
-        let Some(Change::Assign { node, role }) = next_change(state, health) else {
+        let Some(Change::Assign { node, role }) = next_change(state, health, 0) else {
             return state.storing().map(|member| member.node.0).collect();
         };
         state.ephemeral.roles.insert(node, role);
@@ -30,7 +29,7 @@ fn storing(state: &mut State, health: &BTreeMap<NodeId, NodeHealth>) -> Vec<u64>
 fn the_newest_spare_that_has_run_for_a_while_replaces_a_member() {
     let (mut state, mut health) = cluster();
     assert_eq!(storing(&mut state, &health), [1, 2, 3]);
-    health.get_mut(&NodeId(6)).unwrap().uptime = Some(Duration::from_secs(1));
+    health.get_mut(&NodeId(6)).unwrap().uptime_ms = Some(1000);
     member(&mut state, 1).dead = true;
     assert_eq!(storing(&mut state, &health), [2, 3, 5]);
     member(&mut state, 1).dead = false;
@@ -60,7 +59,7 @@ fn a_draining_member_stays_if_no_other_does() {
     let (mut state, health) = cluster();
     (1..=5).for_each(|node| member(&mut state, node).leaving = true);
     member(&mut state, 6).dead = true;
-    assert_eq!(next_change(&state, &health), Some(Change::CancelLeave { node: NodeId(3) }));
+    assert_eq!(next_change(&state, &health, 0), Some(Change::CancelLeave { node: NodeId(3) }));
 }
 
 #[test]
@@ -68,7 +67,7 @@ fn a_drain_prefers_the_newest_spare_that_is_ready_and_has_not_restarted() {
     for (first_start, newcomer, chosen) in [(true, false, 6), (true, true, 5), (false, false, 5)] {
         let (mut state, mut health) = cluster();
         let newest = health.get_mut(&NodeId(6)).unwrap();
-        newest.uptime = Some(Duration::from_secs(1));
+        newest.uptime_ms = Some(1000);
         (newest.first_start, newest.newcomer) = (first_start, newcomer);
         member(&mut state, 1).leaving = true;
         assert_eq!(storing(&mut state, &health), [2, 3, chosen]);

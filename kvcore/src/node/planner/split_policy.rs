@@ -6,9 +6,9 @@ use super::reasons::Reason;
 use super::saturation::saturated;
 use super::{Round, Snapshot, timers};
 use crate::metadata::{Change, State};
-use crate::node::context::NodeHealth;
-use crate::node::health::report::Size;
-use crate::types::{Layout, NodeId, PartitionId, level, limits};
+use crate::node::context::Reports;
+use crate::node::health::report::{Size, Sizes};
+use crate::types::{Layout, PartitionId, level, limits};
 
 /// Automatic splits give each node at least this many partitions to lead.
 const PER_NODE: usize = 2;
@@ -16,14 +16,8 @@ const PER_NODE: usize = 2;
 const UNEVEN: u64 = 4;
 const MIB: u64 = 1024 * 1024;
 
-/// The reason that a split is blocked.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Blocker {
-    /// A sentence for the operator.
-    pub(crate) text: String,
-    /// Whether the cause is a lack of space, which does not resolve itself.
-    pub(crate) space: bool,
-}
+/// Why a split cannot begin, as a sentence for the operator, and whether that is a lack of space.
+type Blocker = (String, bool);
 
 /// Requests the splits that load calls for, and begins those that are wanted and possible.
 pub(super) fn begin(round: &mut Round) {
@@ -42,9 +36,8 @@ pub(super) fn begin(round: &mut Round) {
     for (partition, cause) in wanted(&state, &round.snapshot.sizes) {
         let Snapshot { state, sizes, health, .. } = &round.snapshot;
         match blocker(state, partition, sizes.get(&partition), health) {
-            Some(it) if it.space => round.block(Reason::NoSpaceToSplit, partition),
-            // `distkv partitions` shows the other causes.
-            Some(_) => {}
+            Some((_, true)) => round.block(Reason::NoSpaceToSplit, partition),
+            Some(_) => round.block(Reason::SplitWaits, partition),
             // Its last split was cancelled.
             None if round.memory.splitting.contains_key(&partition) => {}
             None => {
@@ -62,10 +55,7 @@ pub(super) fn begin(round: &mut Round) {
 /// The leaves that should split and have not begun to, with the reason: `requested`, `size` or `nodes`. The widest first.
 ///
 /// For the number of nodes, all partitions are split to the same width, so that equal counts mean equal loads.
-pub(crate) fn wanted(
-    state: &State,
-    sizes: &BTreeMap<PartitionId, Size>,
-) -> Vec<(PartitionId, &'static str)> {
+pub(crate) fn wanted(state: &State, sizes: &Sizes) -> Vec<(PartitionId, &'static str)> {
     if state.level < level::SCALING {
         return Vec::new();
     }
@@ -103,7 +93,7 @@ fn is_too_wide(state: &State, partition: PartitionId, nodes: usize) -> bool {
 /// further split would not help.
 pub(super) fn has_most_of_parent(
     layout: &Layout,
-    sizes: &BTreeMap<PartitionId, Size>,
+    sizes: &Sizes,
     leaf: PartitionId,
     load: fn(&Size) -> u64,
 ) -> bool {
@@ -117,9 +107,9 @@ pub(crate) fn blocker(
     state: &State,
     partition: PartitionId,
     size: Option<&Size>,
-    health: &BTreeMap<NodeId, NodeHealth>,
+    health: &Reports,
 ) -> Option<Blocker> {
-    let waiting = |text: String| Some(Blocker { text, space: false });
+    let waiting = |text: String| Some((text, false));
     if state.tuning.paused {
         return waiting("rebalancing is paused; run `distkv resume`".into());
     }
@@ -136,8 +126,8 @@ pub(crate) fn blocker(
         true => timers::AUTO_UPTIME.min(state.tuning.dead_node_timeout()),
         false => state.tuning.probation(),
     };
-    let counts = |report: &NodeHealth| report.uptime.is_none_or(|it| it >= uptime);
-    let established = state.storing().filter(|it| health.get(&it.node).is_some_and(counts));
+    let counts = |node| health.get(&node).is_some_and(|it| !it.is_newer(uptime));
+    let established = state.storing().filter(|it| counts(it.node));
     let needs = |nodes| is_too_wide(state, partition, nodes);
     let for_nodes =
         !state.scale.requested.contains(&partition) && size.bytes <= state.scaling().split_size;
@@ -147,23 +137,18 @@ pub(crate) fn blocker(
     }
     let holders = state.target_replicas(partition);
     for node in holders.iter().map(|replica| replica.node) {
-        let stays = state.members.get(&node).is_some_and(|member| member.is_active());
-        let Some(report) = health.get(&node).filter(|_| stays) else {
+        let Some(report) = health.get(&node).filter(|_| state.is_active(node)) else {
             return waiting(format!("node {node} is down or leaving"));
         };
         // On disk, compaction rewrites the copy while the parent still exists.
-        let (needed, free, what) = match report.free_bytes {
-            Some(free_bytes) => {
-                (2 * size.bytes, if report.full { 0 } else { free_bytes }, "disk space")
-            }
-            None => (size.bytes, report.free_memory, "memory"),
-        };
+        let (copies, what) = if report.room.is_some() { (2, "disk space") } else { (1, "memory") };
+        let (needed, free) = (copies * size.bytes, report.space());
         if free <= needed {
             let (needed, free) = (needed / MIB + 1, free / MIB);
             let text = format!(
                 "node {node} needs {needed} MiB of free {what} for the copy and has {free} MiB; free some, or add nodes"
             );
-            return Some(Blocker { text, space: true });
+            return Some((text, true));
         }
     }
     let busy = |node| state.scale.splits.keys().find(|other| state.hosted(**other, node).is_some());
@@ -174,7 +159,7 @@ pub(crate) fn blocker(
 /// Completes all splits that are in progress or wanted, as a preview. Halves the sizes, and returns the new splits.
 pub(crate) fn assume_all(
     state: &mut State,
-    sizes: &mut BTreeMap<PartitionId, Size>,
+    sizes: &mut Sizes,
 ) -> Vec<(PartitionId, &'static str, u64)> {
     let mut planned = Vec::new();
     let mut next = Vec::from_iter(state.scale.splits.keys().map(|parent| (*parent, None)));

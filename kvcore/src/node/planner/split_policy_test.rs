@@ -1,9 +1,9 @@
-use std::time::Duration;
-
 use super::*;
 use crate::metadata::Member;
 use crate::node::planner::target::tests::new_member;
 use crate::placement::{Replica, Table};
+use crate::rpc::message::Pong;
+use crate::types::NodeId;
 use crate::types::ReplicaId;
 use crate::types::config::Rescale;
 
@@ -54,16 +54,15 @@ fn size_counts_only_with_automatic_splits() {
 #[test]
 fn a_split_waits_for_space_and_reports_the_amount() {
     let mut state = cluster(1, true);
-    let why = |state: &State, health: Option<NodeHealth>| {
+    let why = |state: &State, health: Option<Pong>| {
         let health = health.map(|health| (NodeId(1), health)).into_iter().collect();
-        blocker(state, PartitionId(0), Some(&size(GIB)), &health).map(|it| it.text)
+        blocker(state, PartitionId(0), Some(&size(GIB)), &health).map(|it| it.0)
     };
-    let disk =
-        |free_bytes| Some(NodeHealth { free_bytes: Some(free_bytes), ..NodeHealth::default() });
+    let disk = |free_bytes| Some(Pong { room: Some(free_bytes), ..Pong::default() });
     assert_eq!(why(&state, disk(3 * GIB)), None);
     let reason = why(&state, disk(GIB)).unwrap();
     assert!(reason.contains("needs 2049 MiB of free disk space for the copy and has 1024 MiB"));
-    assert!(why(&state, Some(NodeHealth::default())).unwrap().contains("free memory"));
+    assert!(why(&state, Some(Pong::default())).unwrap().contains("free memory"));
     assert!(why(&state, None).unwrap().contains("is down"));
     state.tuning.paused = true;
     assert!(why(&state, disk(3 * GIB)).unwrap().contains("paused"));
@@ -109,9 +108,9 @@ fn an_auto_cluster_splits_once_nodes_outnumber_replicas_and_keeps_its_limits() {
 
 #[test]
 fn the_extra_node_of_a_slow_deploy_does_not_split_an_auto_cluster() {
-    let waits = |seconds| {
-        let uptime = Some(Duration::from_secs(seconds));
-        let report = NodeHealth { uptime, free_bytes: Some(GIB), ..NodeHealth::default() };
+    let waits = |seconds: u64| {
+        let uptime_ms = Some(seconds * 1000);
+        let report = Pong { uptime_ms, room: Some(GIB), ..Pong::default() };
         let health = (1..=4).map(|node| (NodeId(node), report.clone())).collect();
         blocker(&auto_cluster(4), PartitionId(0), Some(&size(MIB)), &health).is_some()
     };

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
+
 use super::leader_location::Avoided;
 use crate::metadata::State;
 use crate::placement::{Step, Target, plan, target_on_machines};
@@ -28,37 +30,22 @@ impl RebalancePlan {
     /// Plans with leader constraints. No group shrinks below the replication factor: a dead node's replica is
     /// replaced, or kept.
     pub(crate) fn avoiding(state: &State, avoided: &Avoided) -> RebalancePlan {
-        let (members, copies) = (state.weighted(), state.replication_factor());
         let partitions = Vec::from_iter(state.table.iter().map(|(partition, _)| partition));
-        let nodes = |partition: PartitionId| {
-            state.target_replicas(partition).iter().map(|replica| replica.node).collect()
-        };
+        let nodes = |id| state.target_replicas(id).iter().map(|replica| replica.node).collect();
         let current: Vec<Vec<NodeId>> = partitions.iter().copied().map(nodes).collect();
-        let preferred: Vec<Option<NodeId>> =
-            state.table.iter().map(|(_, assignment)| assignment.preferred).collect();
-        let factor = state.scaling().replication_factor;
-        let avoids =
-            |at: usize, node| partitions.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
-        let goal = target_on_machines(
-            &current,
-            &preferred,
-            &members,
-            &state.machines,
-            factor,
-            state.config.vnodes,
-            &avoids,
-        );
-        let mut held: BTreeMap<PartitionId, usize> =
-            partitions.iter().copied().zip(current.iter().map(Vec::len)).collect();
+        let preferred = Vec::from_iter(state.table.iter().map(|(_, placed)| placed.preferred));
+        let goal = goal(state, &current, &preferred, avoided);
+        let (mut held, copies) =
+            (Vec::from_iter(current.iter().map(Vec::len)), state.replication_factor());
         let mut steps = plan(&current, &goal);
-        if members.is_empty() {
+        if state.storing().next().is_none() {
             steps.clear();
         }
         steps.retain_mut(|step| {
             // The plan numbers partitions by their position.
-            let Some(id) = partitions.get(usize::from(step.partition.0)) else { return false };
+            let at = usize::from(step.partition.0);
+            let Some((id, held)) = partitions.get(at).zip(held.get_mut(at)) else { return false };
             step.partition = *id;
-            let Some(held) = held.get_mut(&step.partition) else { return false };
             match (step.add, step.remove) {
                 (None, Some(_)) if *held <= copies => return false,
                 (None, Some(_)) => *held -= 1,
@@ -82,24 +69,25 @@ impl RebalancePlan {
         }
         after
     }
-
-    /// The replica count of each node after all steps.
-    pub(crate) fn planned_counts(&self) -> BTreeMap<NodeId, usize> {
-        count(&self.after())
-    }
-
-    /// The current replica count of each node.
-    pub(crate) fn current_counts(&self) -> BTreeMap<NodeId, usize> {
-        count(&self.current)
-    }
 }
 
-fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
-    let mut counts = BTreeMap::new();
-    for node in held.iter().flatten() {
-        *counts.entry(*node).or_default() += 1;
-    }
-    counts
+/// The target placement for these holders and preferred leaders, which are in the order of the partitions.
+pub(super) fn goal(
+    state: &State,
+    held: &[Vec<NodeId>],
+    preferred: &[Option<NodeId>],
+    avoided: &Avoided,
+) -> Target {
+    let ids = Vec::from_iter(state.table.iter().map(|(partition, _)| partition));
+    let avoids = |at: usize, node| ids.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
+    let (members, factor) = (state.weighted(), state.scaling().replication_factor);
+    let (machines, vnodes) = (&state.machines, state.config.vnodes);
+    target_on_machines(held, preferred, &members, machines, factor, vnodes, &avoids)
+}
+
+/// The number of replicas on each node.
+pub(crate) fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
+    held.iter().flatten().copied().counts().into_iter().collect()
 }
 
 #[cfg(test)]

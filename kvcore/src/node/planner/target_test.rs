@@ -106,7 +106,7 @@ fn replica_counts_before_and_after_match_the_steps() {
     let newcomer = Member { node: NodeId(9), ..state.members[&NodeId(1)].clone() };
     state.members.insert(NodeId(9), newcomer);
     let rebalance = RebalancePlan::of(&state);
-    let (now, planned) = (rebalance.current_counts(), rebalance.planned_counts());
+    let (now, planned) = (count(&rebalance.current), count(&rebalance.after()));
     assert_eq!(now.values().sum::<usize>(), 48);
     assert_eq!(planned.values().sum::<usize>(), 48);
     assert_eq!(planned[&NodeId(9)], rebalance.steps.len());

@@ -25,8 +25,10 @@ pub(super) const BACKOFF: Duration = seconds(30);
 /// How often bytes and request rates are compared, and in how many comparisons in a row they must be uneven.
 pub(super) const COMPARISON: Duration = seconds(5);
 pub(super) const COMPARISONS: u32 = 3;
-/// How long a leader must be saturated before its partition splits.
+/// How long a saturation must last before a partition splits or a spare is promoted.
 pub(super) const SATURATION: Duration = seconds(30);
+/// How long the load must fit on fewer storing members before one of them becomes a spare.
+pub(super) const SCALE_IN: Duration = seconds(300);
 /// How long a node must have run to cause a split in an `auto` cluster, unless the dead node timeout is shorter.
 pub(super) const AUTO_UPTIME: Duration = seconds(300);
 /// How long a step must be blocked to become a warning.

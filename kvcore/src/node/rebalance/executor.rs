@@ -64,7 +64,7 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
                 moving.spawn(execute(cluster.clone(), replica.clone(), step));
             }
         }
-        transfers.step(cluster, disk, &led).await;
+        transfers.step(cluster, host, disk).await;
         drop(tokio::time::timeout_at(host.pause(PERIOD).deadline(), watch.changed()).await);
     }
 }
@@ -100,7 +100,7 @@ async fn execute(cluster: Arc<ClusterView>, replica: Arc<Replica>, step: Move) -
 /// Advances a move as far as is possible now.
 async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> Result<()> {
     let (partition, group) = (replica.partition(), replica.group());
-    let term = group.leads_in().ok_or_else(|| leadership_lost(replica))?;
+    let term = group.leads_in().ok_or_else(|| blocked("leadership was lost"))?;
     release(cluster, replica, term).await?;
     let in_flight = Some(step).filter(|step| step.add.is_some() || step.remove.is_some());
     let target_replicas = cluster.state().target_replicas(partition);
@@ -116,7 +116,7 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
         wait_until(replica, || group.is_caught_up(incoming.id) || ended()).await?;
     }
     let voting: BTreeSet<ReplicaId> = target_replicas.iter().map(|replica| replica.id).collect();
-    check_majority(replica, &voting)?;
+    check_majority(replica, &voting).await?;
     check_repaired(cluster, partition, step)?;
     let change =
         bind_or_confirm(&cluster.state(), partition, in_flight, target_replicas, &group.voters());
@@ -128,7 +128,7 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
         voters.insert(replica.id());
     }
     // Check again, since the commit took time.
-    check_majority(replica, &voting)?;
+    check_majority(replica, &voting).await?;
     let now = group.voters();
     if now.voters != voters || now.joint {
         group.change_voters(&voters, false, term).await?;
@@ -142,16 +142,10 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
     if leaving {
         // The next leader finishes the move.
         let max_latency = max_latency_for_move(&cluster.state());
-        let successor =
-            successors(cluster, slice::from_ref(replica), max_latency).await.0.remove(&partition);
-        let successor = successor.ok_or_else(|| {
-            Error::new(
-                Kind::Unavailable,
-                "no other replica is ready to lead, or their disks are slow",
-            )
-            .with("partition", partition)
-        })?;
-        replica.transfer_leadership(successor).await?;
+        let (mut found, _) = successors(cluster, slice::from_ref(group), max_latency).await;
+        let none = || blocked("no other replica is ready to lead, or their disks are slow");
+        let (_, successor) = found.pop().ok_or_else(none)?;
+        replica.transfer_leadership(successor.id).await?;
         let deadline = Instant::now() + TRANSFER_COOLDOWN;
         while group.leads() && Instant::now() < deadline {
             group.changed(POLL_INTERVAL).await;
@@ -185,37 +179,23 @@ fn bind_or_confirm(
 }
 
 /// Checks that the new voters can form a quorum. The membership change needs it from the start, and cannot be undone.
-fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()> {
-    let (group, partition) = (replica.group(), replica.partition());
-    let now = group.voters();
-    if now.voters == *voting && !now.joint {
-        return Ok(());
+async fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()> {
+    let now = replica.group().voters();
+    match (now.voters == *voting && !now.joint) || replica.group().can_change_to(voting).await {
+        true => Ok(()),
+        false => Err(blocked("the target or too many of the remaining replicas do not respond")),
     }
-    if let Some(lagging) = voting.difference(&now.voters).find(|id| !group.is_caught_up(**id)) {
-        return Err(Error::new(Kind::Unavailable, "the move's target replica is not responding")
-            .with("partition", partition)
-            .with("replica", lagging));
-    }
-    if !group.has_majority(voting) {
-        return Err(Error::new(
-            Kind::Unavailable,
-            "too few of the remaining replicas are responding",
-        )
-        .with("partition", partition));
-    }
-    Ok(())
 }
 
 /// Holds back a balancing move that is not bound yet while another replica is unreachable.
 fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> Result<()> {
-    let (state, up) = (cluster.state(), cluster.up());
+    let (state, up) = (cluster.state(), &cluster.linked() - &cluster.reporting(|it| it.closing));
     if !step.lost
         && !state.bound.contains_key(&partition)
         && is_balancing(&state, step.remove.map(|replica| replica.node))
         && state.target_replicas(partition).iter().any(|replica| !up.contains(&replica.node))
     {
-        return Err(Error::new(Kind::Unavailable, "another replica is unreachable")
-            .with("partition", partition));
+        return Err(blocked("another replica is unreachable"));
     }
     Ok(())
 }
@@ -247,15 +227,15 @@ async fn release(cluster: &ClusterView, replica: &Replica, term: u64) -> Result<
 async fn wait_until(replica: &Replica, condition: impl Fn() -> bool) -> Result<()> {
     while !condition() {
         if !replica.group().leads() {
-            return Err(leadership_lost(replica));
+            return Err(blocked("leadership was lost"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-fn leadership_lost(replica: &Replica) -> Error {
-    Error::new(Kind::Unavailable, "leadership was lost").with("partition", replica.partition())
+fn blocked(cause: &'static str) -> Error {
+    Error::new(Kind::Unavailable, cause)
 }
 
 #[cfg(test)]

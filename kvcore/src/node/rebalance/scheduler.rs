@@ -1,6 +1,6 @@
 //! Runs the planner on the metadata leader: observes the cluster, plans, and carries out the plan.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -8,14 +8,14 @@ use tokio::time::Instant;
 use super::leadership::has_slow_log;
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Disk};
-use crate::node::health::report::{self, Size};
+use crate::node::health::report::{self, Sizes};
 use crate::node::host::Host;
 use crate::node::planner::metadata_voters::VoterStep;
-use crate::node::planner::reasons::{Blocked, Reason};
+use crate::node::planner::reasons::Reason;
 use crate::node::planner::{Memory, Plan, Snapshot, plan};
-use crate::rpc::message;
+use crate::rpc::message::Blocked;
 use crate::tasks::spawn_blocking;
-use crate::types::{PartitionId, Result};
+use crate::types::Result;
 
 /// The poll interval while the metadata does not change.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -33,7 +33,9 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
         let group = cluster.metadata.group();
         if let Some(term) = group.leads_in() {
             let voters = group.voters();
-            if let Err(error) = scheduler.round(cluster, host, disk, term).await {
+            let result = scheduler.round(cluster, host, disk, term).await;
+            scheduler.memory.failed = result.is_err();
+            if let Err(error) = result {
                 tracing::debug!(%error, "cannot carry out a plan; will plan again");
             } else if group.voters() != voters {
                 // The next step may follow at once, and no change of the metadata announces it.
@@ -51,7 +53,8 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
 #[derive(Default)]
 struct Scheduler {
     memory: Memory,
-    sizes: Option<(Instant, BTreeMap<PartitionId, Size>)>,
+    sizes: Sizes,
+    fetched: Option<Instant>,
     /// The reasons that have been logged and still apply.
     logged: BTreeSet<Reason>,
 }
@@ -64,11 +67,16 @@ impl Scheduler {
         disk: &Disk,
         term: u64,
     ) -> Result<()> {
-        let sizes = self.sizes(cluster, host, disk).await;
-        let health = report::cluster_health(cluster, host, disk);
-        let snapshot = Snapshot { sizes, health, ..Snapshot::observe(cluster) };
+        let complete = cluster.state().table.iter().all(|(id, _)| self.sizes.contains_key(&id));
+        if self.fetched.is_none_or(|at| at.elapsed() >= if complete { SIZES_TTL } else { PERIOD }) {
+            self.sizes = report::sizes(cluster, host, disk).await;
+            // A frozen member delays the answer, which must not be too old when it arrives.
+            self.fetched = Some(Instant::now());
+        }
+        let mut snapshot = Snapshot { sizes: self.sizes.clone(), ..Snapshot::observe(cluster) };
+        snapshot.health.insert(cluster.node, report::with_round_trips(cluster, host, disk));
         let Plan { changes, voters, blocked } = self.plan(snapshot).await;
-        self.publish(cluster, &blocked);
+        self.publish(cluster, blocked);
         for (change, message) in changes {
             cluster.propose(&change, PROPOSE_TIMEOUT).await?;
             if let Some(message) = message {
@@ -94,38 +102,13 @@ impl Scheduler {
     }
 
     /// Gives the reasons to the other members in ping replies, and logs each once when it becomes a warning.
-    fn publish(&mut self, cluster: &ClusterView, blocked: &[Blocked]) {
-        let before = std::mem::take(&mut self.logged);
-        for blocked in blocked.iter().filter(|it| it.lasting) {
-            self.logged.insert(blocked.reason);
-            if !before.contains(&blocked.reason) {
-                tracing::warn!("{}", message::Blocked::from(blocked).reason);
-            }
+    fn publish(&mut self, cluster: &ClusterView, blocked: Vec<(Reason, Blocked)>) {
+        let warnings = || blocked.iter().filter(|(_, it)| it.lasting);
+        for (_, new) in warnings().filter(|(reason, _)| !self.logged.contains(reason)) {
+            tracing::warn!("{}", new.reason);
         }
-        *cluster.process.blocked.lock() = blocked.iter().map(Into::into).collect();
-    }
-
-    /// The known partition sizes, cached briefly.
-    async fn sizes(
-        &mut self,
-        cluster: &ClusterView,
-        host: &Host,
-        disk: &Disk,
-    ) -> BTreeMap<PartitionId, Size> {
-        let state = cluster.state();
-        let fresh = self.sizes.take().filter(|(when, known)| {
-            let complete = state.table.layout.leaves().all(|leaf| known.contains_key(&leaf));
-            when.elapsed() < if complete { SIZES_TTL } else { PERIOD }
-        });
-        let fresh = match fresh {
-            Some(fresh) => fresh,
-            None => {
-                // A frozen member delays the answer, which must not be too old when it arrives.
-                let sizes = report::sizes(cluster, host, disk).await;
-                (Instant::now(), sizes)
-            }
-        };
-        self.sizes.insert(fresh).1.clone()
+        self.logged = warnings().map(|(reason, _)| *reason).collect();
+        *cluster.process.blocked.lock() = blocked.into_iter().map(|(_, it)| it).collect();
     }
 }
 
@@ -157,20 +140,13 @@ async fn change_voters(cluster: &ClusterView, step: VoterStep, term: u64) -> Res
         VoterStep::AddLearner(learner) => group.add_learner(learner.id, learner.node).await,
         VoterStep::RemoveLearners(learners) => group.remove_learners(&learners).await,
         VoterStep::Transfer { to, .. } if !group.is_caught_up(to.id) => Ok(()),
-        VoterStep::Change(voters)
-            if !group.has_majority(&voters)
-                || !voters.difference(&group.voters().voters).all(|id| group.is_caught_up(*id)) =>
-        {
-            Ok(())
-        }
+        VoterStep::Change(voters) if !group.can_change_to(&voters).await => Ok(()),
         // Demoted voters remain learners while they are members.
         VoterStep::Change(voters) => group.change_voters(&voters, true, term).await,
-        VoterStep::Transfer { to, optional } => {
-            match optional && has_slow_log(cluster, to.node).await {
-                true => Ok(()),
-                false => group.transfer_leadership(to.id).await,
-            }
+        VoterStep::Transfer { to, optional: true } if has_slow_log(cluster, to.node).await => {
+            Ok(())
         }
+        VoterStep::Transfer { to, .. } => group.transfer_leadership(to.id).await,
     }
 }
 

@@ -1,6 +1,7 @@
 use super::*;
 use crate::node::admin::checks::check;
 use crate::node::service::dispatch::tests::start_node;
+use crate::rpc::message;
 use crate::types::config::Retune;
 
 const TIMEOUT: Duration = Duration::from_secs(120);

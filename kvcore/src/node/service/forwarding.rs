@@ -23,7 +23,7 @@ pub(super) fn select_target(
     any_replica: bool,
 ) -> Result<NodeId> {
     let leader = local.and_then(|replica| replica.group().leader()).map(|(_, node)| node);
-    let (state, reachable) = (cluster.state(), cluster.reachable());
+    let (state, reachable) = (cluster.state(), cluster.linked());
     let in_contact = leader.is_some_and(|leader| {
         reachable.contains(&leader) || cluster.pool.node(leader).is_relayed()
     }) && local.is_some_and(|replica| replica.group().has_working_leader());

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::metadata::{Change, NewMember};
-use crate::node::admin;
 use crate::node::context::ClusterView;
+use crate::node::planner::admission;
 use crate::rpc::convert;
 use crate::rpc::message::{self, request};
 use crate::types::config::{Founding, check_address};
@@ -99,14 +99,13 @@ async fn predecessor(cluster: &ClusterView, node: NodeId, address: &str) -> Resu
         let ping = request::Body::Ping(message::Ping::default());
         cluster.pool.node(known.node).call(ping, PING_TIMEOUT).await.is_ok()
     };
-    match alive {
-        true => Err(Error::invalid_argument("the address belongs to another member")
+    if alive {
+        return Err(Error::invalid_argument("the address belongs to another member")
             .with("address", address)
-            .with("member", known.node)),
-        // Replacement discards the member's replicas, but its disk may be missing only temporarily.
-        false => match admin::check_replacement(cluster, known.node) {
-            Ok(()) => Ok(Some(known.node)),
-            Err(error) => Err(error.into_kind(Kind::Unavailable)),
-        },
+            .with("member", known.node));
     }
+    // Replacement discards the member's replicas, but its disk may be missing only temporarily.
+    let others = &cluster.reachable() - &[known.node].into();
+    let checked = admission::check_partitions(&cluster.state(), known.node, &others);
+    checked.map(|()| Some(known.node)).map_err(|error| error.into_kind(Kind::Unavailable))
 }

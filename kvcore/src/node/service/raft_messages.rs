@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::node::admin::access;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
+use crate::raft::Group;
 use crate::rpc::message::{self, request};
 use crate::rpc::operation::{Route, describe};
 use crate::rpc::{Answer, convert};
@@ -44,9 +44,10 @@ pub(super) fn replicate(
             let metadata = cluster.metadata.group();
             match metadata.tag().replica == ReplicaId(to) {
                 true if matches!(request, request::Body::ReadIndex(_)) => {
+                    let confirmer = cluster.confirmer.clone();
                     Ok(Box::pin(async move {
-                        Ok(message::ReadIndexed { index: access::read_index(&metadata).await? }
-                            .into())
+                        let index = metadata.confirmed_index(&confirmer).await?;
+                        Ok(message::ReadIndexed { index }.into())
                     }))
                 }
                 true => Ok(metadata.handle_rpc(request)),
@@ -97,11 +98,35 @@ fn fits(disk: &Disk, request: &request::Body) -> bool {
 /// Reports for each leader whether its local follower has seen no later term.
 pub(super) fn confirm(host: &Host, args: &message::Confirm) -> message::Confirmed {
     let confirms = |leader: &message::LeaderTerm| {
-        let Ok(GroupId::Partition(partition)) = convert::group_id(leader.group) else {
-            return false;
-        };
-        let replica = host.replica(partition);
-        replica.is_some_and(|it| it.id().0 == leader.to && it.group().confirms(leader.term))
+        let confirms = |it: &Group| it.tag().replica.0 == leader.to && it.confirms(leader.term);
+        match convert::group_id(leader.group) {
+            Ok(GroupId::Partition(id)) => host.replica(id).is_some_and(|it| confirms(it.group())),
+            other => other.ok().and_then(|id| host.group(id)).is_some_and(|it| confirms(&it)),
+        }
     };
     message::Confirmed { groups: args.groups.iter().map(confirms).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::service::dispatch::tests::start_node;
+
+    /// Otherwise each member's ReadIndex would send a heartbeat to every other.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_voters_confirm_the_metadata_leader() {
+        let first = start_node(1, &[]).await;
+        let second = start_node(1, &[first.address()]).await;
+        let confirmed = async {
+            for cluster in [&first.core.cluster, &second.core.cluster].into_iter().cycle() {
+                if cluster.metadata.group().confirm(&cluster.confirmer).await.unwrap_or(false) {
+                    return;
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), confirmed).await.unwrap();
+        second.stop().await.unwrap();
+        first.stop().await.unwrap();
+    }
 }

@@ -39,6 +39,17 @@ impl Group {
         Ok(true)
     }
 
+    /// The index that any replica must apply for a linearizable read. Unlike [`read_index`](Group::read_index), which it falls
+    /// back to, it sends nothing to the learners.
+    pub(crate) async fn confirmed_index(&self, confirmer: &Confirmer) -> Result<u64> {
+        let index = match self.confirm(confirmer).await?.then(|| self.lease.applied()).flatten() {
+            Some(applied) => applied,
+            None => self.read_index().await?,
+        };
+        self.announce_commit(index);
+        Ok(index)
+    }
+
     fn other_voters(&self) -> Option<(ValidLease, Vec<Voter>)> {
         let (held, config) = {
             let metrics = self.metrics.borrow_watched();

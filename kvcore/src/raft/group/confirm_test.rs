@@ -46,6 +46,20 @@ async fn established() -> (Vec<TestNode>, Confirmer) {
 }
 
 #[tokio::test]
+async fn a_confirmed_index_covers_the_last_acknowledged_write() {
+    let (nodes, confirmer) = established().await;
+    let group = nodes[0].group();
+    for _ in 0..3 {
+        propose(&nodes, "write").await;
+        let index = group.confirmed_index(&confirmer).await.unwrap();
+        assert_eq!(Some(index), group.log.state().last.map(|last| last.index));
+        nodes[2].group().applied(index, TIMEOUT).await.unwrap();
+    }
+    assert!(nodes[1].group().confirmed_index(&confirmer).await.is_err(), "a follower");
+    close(nodes).await;
+}
+
+#[tokio::test]
 async fn one_unresponsive_follower_delays_no_read() {
     let (nodes, confirmer) = established().await;
     let (group, _silent) = (nodes[0].group(), intercept(&nodes[2]));

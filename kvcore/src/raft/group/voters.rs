@@ -1,14 +1,18 @@
 //! Reads and changes the membership of a group, through joint consensus.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Precondition};
+use tokio::time::Instant;
 
 use super::Group;
 use crate::raft::types::{Consensus, Location, Term};
 use crate::types::{Bug, Error, Kind, NodeId, ReplicaId, Result, injected};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +54,30 @@ impl Group {
     pub fn has_majority(&self, replicas: &BTreeSet<ReplicaId>) -> bool {
         let is_caught_up = |id: &&ReplicaId| **id == self.tag.replica || self.is_caught_up(**id);
         replicas.iter().filter(is_caught_up).count() * 2 > replicas.len()
+    }
+
+    /// Whether a change to these voters can commit. It cannot be undone, so the new ones must be caught up, and a majority must
+    /// answer after this call: a replica still counts as caught up for seconds after it has died.
+    pub(crate) async fn can_change_to(&self, voters: &BTreeSet<ReplicaId>) -> bool {
+        let (since, added) = (Instant::now(), voters - &self.voters().voters);
+        let is_possible =
+            || self.has_majority(voters) && added.iter().all(|id| self.is_caught_up(*id));
+        let answered = |id: &&ReplicaId| {
+            **id == self.tag.replica
+                || (self.is_caught_up(**id) && self.lease.acked_since(id.0, since))
+        };
+        self.quiescence.record_request();
+        self.wake();
+        if !is_possible() || self.raft.trigger().heartbeat().await.is_err() {
+            return false;
+        }
+        while is_possible() && since.elapsed() < self.progress.liveness_window() {
+            if voters.iter().filter(answered).count() * 2 > voters.len() {
+                return true;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        false
     }
 
     /// How many entries a replica lacks, if the leader here knows.

@@ -79,6 +79,7 @@ enum State {
 
 /// A link. Calls queue until it opens, and fail after it closes.
 pub(super) struct Link {
+    created: Instant,
     activity: Activity,
     queue: Queue,
     calls: Calls,
@@ -89,6 +90,7 @@ impl Link {
     /// Creates a link that is not open yet.
     pub(super) fn new(queue_bytes: usize, activity: Activity) -> Arc<Link> {
         Arc::new(Link {
+            created: Instant::now(),
             activity,
             queue: Queue::new(queue_bytes),
             calls: Calls::default(),
@@ -99,6 +101,11 @@ impl Link {
     /// When the last packet after the handshake arrived.
     pub(super) fn last_received(&self) -> Option<Instant> {
         self.activity.last_received()
+    }
+
+    /// Whether nothing has arrived for that long, and no call awaits its reply.
+    pub(super) fn is_idle_for(&self, time: Duration) -> bool {
+        self.last_received().unwrap_or(self.created).elapsed() >= time && self.calls.is_empty()
     }
 
     pub(super) fn activity(&self) -> &Activity {

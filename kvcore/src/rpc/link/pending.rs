@@ -42,6 +42,10 @@ pub(crate) enum Abandoned {
 pub(crate) struct Calls(Mutex<State>);
 
 impl Calls {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().waiting.is_empty()
+    }
+
     /// Opens a call. Its number is larger than that of any call before.
     pub(crate) fn open(
         &self,

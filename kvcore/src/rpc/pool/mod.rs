@@ -2,6 +2,7 @@
 //!
 //! - `peer` is the handle for calling one process.
 //! - `slots` maps each peer to its link and connection state.
+//! - `spares` leaves out the links between spares.
 //! - `naming` compares cluster names.
 //! - `incarnations` detects rolled-back data directories and duplicate node ids.
 
@@ -12,6 +13,7 @@ mod naming;
 pub(super) mod peer;
 mod probe;
 pub(super) mod slots;
+pub(super) mod spares;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -265,11 +267,11 @@ impl Pool {
         self.0.linked.subscribe()
     }
 
-    /// Records that a node relays to all members but the `unlinked`; `None` if it does not relay.
-    pub fn set_relay(&self, relay: NodeId, unlinked: Option<BTreeSet<NodeId>>) {
+    /// Records to which members a node relays; `None` if it does not.
+    pub(crate) fn set_relay(&self, relay: NodeId, to: Option<slots::RelaysTo>) {
         let relays = &mut self.0.slots.lock().relays;
-        match unlinked {
-            Some(unlinked) => relays.insert(relay, unlinked),
+        match to {
+            Some(to) => relays.insert(relay, to),
             None => relays.remove(&relay),
         };
     }

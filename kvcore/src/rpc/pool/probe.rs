@@ -15,7 +15,9 @@ use crate::types::{Error, Kind, NodeId, Result};
 
 impl Inner {
     pub(super) fn answer_probe(&self) -> Hello {
-        let size = match self.linked.borrow().len() {
+        let reported = self.slots.lock().reported();
+        let others = self.linked.borrow().union(&reported).count();
+        let size = match others {
             0 if !self.joins.load(Ordering::Relaxed) => 0,
             others => others + 1,
         };

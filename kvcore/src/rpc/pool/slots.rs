@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::spares::Spares;
 use crate::rpc::handler::Caller;
 use crate::rpc::link::{CloseReason, Link};
 use crate::rpc::operation::Priority;
@@ -92,13 +93,28 @@ impl Slot {
     }
 }
 
+/// The members to which another node relays requests.
+pub(crate) enum RelaysTo {
+    AllBut(BTreeSet<NodeId>),
+    Only(BTreeSet<NodeId>),
+}
+
+impl RelaysTo {
+    pub(crate) fn includes(&self, node: NodeId) -> bool {
+        match self {
+            RelaysTo::AllBut(unlinked) => !unlinked.contains(&node),
+            RelaysTo::Only(linked) => linked.contains(&node),
+        }
+    }
+}
+
 /// All slots, and the address book.
 #[derive(Default)]
 pub(crate) struct Slots {
     slots: HashMap<Target, Slot>,
     addresses: HashMap<NodeId, Arc<str>>,
-    /// The nodes that relay requests, each with the members that it has no link to.
-    pub(crate) relays: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    pub(crate) relays: BTreeMap<NodeId, RelaysTo>,
+    pub(super) spares: Spares,
     closed: bool,
 }
 
@@ -153,7 +169,7 @@ impl Slots {
         self.open_matching(|caller| caller.node == Some(node))
     }
 
-    fn open_matching(&self, matches: impl Fn(&Caller) -> bool) -> Vec<Arc<Link>> {
+    pub(super) fn open_matching(&self, matches: impl Fn(&Caller) -> bool) -> Vec<Arc<Link>> {
         let open = self.slots.values().flat_map(|slot| &slot.open);
         open.filter(|link| link.caller().is_some_and(|caller| matches(&caller))).cloned().collect()
     }
@@ -168,8 +184,13 @@ impl Slots {
         if self.relays.is_empty() || !self.is_down(&Target::Node(node)) {
             return None;
         }
-        let usable = self.relays.iter().find(|(relay, unlinked)| {
-            !unlinked.contains(&node) && self.current(&Target::Node(**relay)).is_some()
+        self.first_relay_to(node)
+    }
+
+    /// The first linked node that has a link to that one.
+    pub(super) fn first_relay_to(&self, node: NodeId) -> Option<NodeId> {
+        let usable = self.relays.iter().find(|(relay, to)| {
+            to.includes(node) && self.current(&Target::Node(**relay)).is_some()
         });
         usable.map(|(relay, _)| *relay)
     }
@@ -236,7 +257,11 @@ impl Slots {
         now: Duration,
         jitter: u64,
     ) {
-        let closed = self.closed;
+        let unwatched = |(target, slot): (&Target, &Slot)| {
+            matches!(target, Target::Node(node) if self.spares.ignores(*node))
+                && slot.open.iter().any(|open| Arc::ptr_eq(open, link))
+        };
+        let expected = self.closed || self.slots.iter().any(unwatched);
         for (target, slot) in &mut self.slots {
             let before = slot.open.len();
             slot.open.retain(|open| !Arc::ptr_eq(open, link));
@@ -248,7 +273,7 @@ impl Slots {
             } else if dialed == Some(target) {
                 slot.back_off(reason.clone(), now, jitter);
             }
-            if slot.open.is_empty() && !closed {
+            if slot.open.is_empty() && !expected {
                 slot.mark_down(target, reason);
             }
         }

@@ -1024,10 +1024,14 @@ public struct ScalingPlan: Sendable, Hashable {
     public let plan: Plan
     /// The splits that have not begun, parents before their children.
     public let splits: [PlannedSplit]
+    /// Why repairs, moves or splits of the actual cluster do not begin now, one sentence each, the most serious
+    /// first.
+    public let blocked: [String]
 
-    init(_ record: DistkvFFI.ScalingPlan) {
+    init(_ record: DistkvFFI.ScalingPlanFields) {
         plan = Plan(record.plan)
         splits = record.splits.map { PlannedSplit($0) }
+        blocked = record.blocked
     }
 }
 

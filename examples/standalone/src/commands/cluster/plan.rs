@@ -12,6 +12,7 @@ use crate::args::endpoints::Target;
 use crate::args::node_name::NodeName;
 use crate::args::rescale::RescaleFlags;
 use crate::output::{report, scaling, table};
+use crate::terminal;
 
 #[derive(Args)]
 pub struct Plan {
@@ -43,7 +44,9 @@ impl Plan {
         let without = self.without_node.iter().map(|node| node.resolve(&client));
         let without = without.collect::<Result<_>>()?;
         let plan = client.plan_scaling(with, without, self.rescale.change(), options).wait()?;
-        let text = scaling::planned(&plan.splits) + &render(&plan.plan, table::columns());
+        let text = scaling::planned(&plan.splits)
+            + &render(&plan.plan, table::columns())
+            + &blocked(&plan.blocked);
         report::print_json_or(self.json, &plan, &text)
     }
 }
@@ -92,6 +95,11 @@ fn render(plan: &api::Plan, columns: usize) -> String {
     text.push('\n');
     text.push_str(&nodes(&plan.nodes, columns));
     text
+}
+
+fn blocked(reasons: &[String]) -> String {
+    let lines = reasons.iter().map(|it| format!("blocked: {}\n", terminal::cell(it)));
+    if reasons.is_empty() { String::new() } else { format!("\n{}", String::from_iter(lines)) }
 }
 
 fn nodes(nodes: &[api::PlannedLoad], columns: usize) -> String {

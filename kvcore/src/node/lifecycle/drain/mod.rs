@@ -24,7 +24,7 @@ pub(crate) use self::control::Drain;
 pub(super) use self::directory::DirectoryRequests;
 use crate::metadata::{Change, State};
 use crate::node::admin::access;
-use crate::node::context::{ClusterView, Core, DRAIN_RATE};
+use crate::node::context::{ClusterView, Core};
 use crate::node::health::report;
 use crate::node::planner::reasons::list;
 use crate::node::planner::timers::{REMOVAL, SHRINK};
@@ -127,9 +127,9 @@ async fn follow_requests(core: &Core, drain: &Drain) {
     }
 }
 
-fn time_to_shrink(core: &Core) -> Duration {
-    let bytes = report::local_health(&core.cluster, &core.host, &core.disk).bytes;
-    core.cluster.timers.for_network(SHRINK) + Duration::from_secs(bytes / DRAIN_RATE)
+fn time_to_shrink(Core { cluster, host, disk, .. }: &Core) -> Duration {
+    let bytes = report::local_health(cluster, host, disk).bytes;
+    cluster.timers.for_network(SHRINK) + Duration::from_secs(bytes / cluster.process.drain_rate())
 }
 
 /// Returns whether the node is known to stay. The change is proposed in any case, since a leave may still be in flight.
@@ -245,18 +245,16 @@ fn obstacle(cluster: &ClusterView, absent: &Absent) -> String {
         )
     } else if !cluster.metadata.group().has_working_leader() {
         "the cluster has no quorum; check the other members".into()
-    } else if cluster.peer_health.lock().values().any(|it| it.full || it.stalled) {
+    } else if !cluster.reporting(|it| it.full || it.stalled).is_empty() {
         "another member's disk is full or has stalled; see `distkv health`".into()
     } else {
-        let blocked = cluster
-            .blocked()
-            .into_iter()
-            .next()
-            .map(|it| format!(". The planner reports: {}", it.reason));
-        format!(
-            "the cluster may still need this node; check the other members, or raise drain_timeout{}",
-            blocked.unwrap_or_default()
-        )
+        let cause = match cluster.state().moves.len() {
+            0 => "the cluster may still need this node; check the other members".into(),
+            count => format!("moves are still running: {count}; see `distkv ring`"),
+        };
+        let reason =
+            cluster.blocked().first().map(|it| format!(". The planner reports: {}", it.reason));
+        format!("{cause}, or raise drain_timeout{}", reason.unwrap_or_default())
     }
 }
 

@@ -65,7 +65,7 @@ public sealed class Partitions : Backups() {
             withoutNodes,
             ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize),
             changing(timeout),
-        )
+        ).let { ScalingPlan(it) }
     }
     // END GENERATED
 

@@ -201,6 +201,8 @@ public typealias PlannedSplit = io.distkv.ffi.PlannedSplit
  *
  * - `plan: Plan`: The moves after the splits.
  * - `splits: List<PlannedSplit>`: The splits that have not begun, parents before their children.
+ * - `blocked: List<String>`: Why repairs, moves or splits of the actual cluster do not begin now, one sentence
+ * each, the most serious first.
  */
 public typealias ScalingPlan = io.distkv.ffi.ScalingPlan
 

@@ -4,6 +4,24 @@
 
 package io.distkv.ffi
 
+/** See [io.distkv.ScalingPlan]. Only `plan`, `splits` are compared. */
+public data class ScalingPlan(val plan: Plan, val splits: List<PlannedSplit>, val blocked: List<String>) {
+    public constructor(plan: Plan, splits: List<PlannedSplit>) : this(plan, splits, emptyList())
+
+    internal constructor(fields: ScalingPlanFields) : this(fields.plan, fields.splits, fields.blocked)
+
+    public fun copy(plan: Plan = this.plan, splits: List<PlannedSplit> = this.splits): ScalingPlan =
+        ScalingPlan(plan, splits, blocked)
+
+    override fun equals(other: Any?): Boolean = other is ScalingPlan && compared() == other.compared()
+
+    override fun hashCode(): Int = compared().hashCode()
+
+    private fun compared(): List<Any?> = listOf(plan, splits)
+
+    public companion object
+}
+
 /** See [io.distkv.DeadJob]. Only `id`, `value`, `attempts` are compared. */
 public data class DeadJob(val id: String, val value: ByteArray, val attempts: Long, val error: String, val diedAtMs: Long) {
     public constructor(id: String, value: ByteArray, attempts: Long) : this(id, value, attempts, "", 0)
