@@ -62,10 +62,11 @@ impl Joiner<'_> {
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
         let mut cluster_seen = former.is_some();
         let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
-        let mut discovery = self.discovery();
+        let (mut discovery, mut turn) = (self.discovery(), self.node.0);
         loop {
             self.pool.set_bootstrapping(flag);
-            let mut contacts = discovery.probe().await;
+            turn = turn.wrapping_add(1);
+            let mut contacts = discovery.find_members(turn).await;
             let obstacle = other_services::exclude(&mut contacts, self.node, self.pool, config);
             self.pool.set_discovered(&self.nodes(&contacts), unanswered(&contacts));
             let members: Vec<_> = contacts

@@ -1,6 +1,6 @@
 //! Finds the nodes behind the `join` addresses. A name stands for all its addresses, and is looked up each time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,13 +14,16 @@ use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::rpc::{Pool, Probed};
 use crate::types::config::{NodeOptions, is_dns_name};
-use crate::types::{NodeId, Result};
+use crate::types::{ClusterId, NodeId, Result};
 
 /// The bounds of the exponential backoff between searches for missing members.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// While no member is missing, names are checked at this interval times the member count, for a constant load.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How many of a name's addresses a sample has, if there are more than twice as many, and how many must be members.
+const SAMPLE: usize = 8;
+const SAMPLED_MEMBERS: usize = 3;
 
 /// The result of probing one address.
 pub(super) struct Contact {
@@ -41,6 +44,8 @@ pub(super) struct Discovery<'a> {
     entries: BTreeMap<&'a str, BTreeMap<IpAddr, NodeId>>,
     /// Whether there is an entry for each expected node, so that a name of one node need not answer on all its addresses.
     lists_all: bool,
+    /// The cluster that this node belongs or belonged to.
+    cluster: Option<ClusterId>,
 }
 
 impl<'a> Discovery<'a> {
@@ -52,17 +57,49 @@ impl<'a> Discovery<'a> {
             pool,
             entries: entries.collect(),
             lists_all: options.join.len() >= others.max(2),
+            cluster: pool.cluster().or(options.former.as_ref().map(|(cluster, _)| *cluster)),
         }
     }
 
     /// Probes all addresses at once.
     pub(super) async fn probe(&mut self) -> Vec<Contact> {
-        let entries = self.entries.iter_mut();
-        let probes = Vec::from_iter(
-            entries.map(|(entry, known)| probe_entry(self.pool, entry, known, self.lists_all)),
-        );
+        self.search(None).await
+    }
+
+    /// As [`Self::probe`], but a name with many addresses is left at a sample that finds this service's cluster and no other.
+    /// Otherwise a deploy would cost a TLS handshake for each pair of instances. `turn` chooses the sample.
+    pub(super) async fn find_members(&mut self, turn: u64) -> Vec<Contact> {
+        self.search(Some(turn)).await
+    }
+
+    async fn search(&mut self, turn: Option<u64>) -> Vec<Contact> {
+        let Discovery { pool, lists_all, cluster, .. } = *self;
+        let probes = Vec::from_iter(self.entries.iter_mut().map(|(entry, known)| {
+            probe_entry(pool, entry, known, lists_all, turn.map(|turn| (turn, cluster)))
+        }));
         join_all(probes).await.into_iter().flatten().collect()
     }
+}
+
+/// Addresses at even distances, since neighbours tend to start and stop together. None of a short list.
+fn sample(all: &BTreeSet<IpAddr>, turn: u64) -> BTreeSet<IpAddr> {
+    if all.len() <= 2 * SAMPLE {
+        return BTreeSet::new();
+    }
+    let rotated = all.iter().cycle().skip((turn % all.len() as u64) as usize);
+    rotated.step_by(all.len() / SAMPLE).take(SAMPLE).copied().collect()
+}
+
+/// Whether enough of the nodes are members, and all of those belong to one cluster with this name and, if given, this id.
+fn is_conclusive<'a>(
+    found: impl Iterator<Item = &'a Probed>,
+    name: Option<&str>,
+    cluster: Option<ClusterId>,
+) -> bool {
+    let members = Vec::from_iter(found.filter(|it| it.cluster.is_some()));
+    members.iter().map(|it| it.node).sorted().dedup().count() >= SAMPLED_MEMBERS
+        && members.iter().filter_map(|it| it.cluster).chain(cluster).all_equal()
+        && members.iter().all(|it| it.cluster_name.as_deref() == name)
 }
 
 async fn probe_entry(
@@ -70,6 +107,7 @@ async fn probe_entry(
     entry: &str,
     known: &mut BTreeMap<IpAddr, NodeId>,
     lists_all: bool,
+    sampled: Option<(u64, Option<ClusterId>)>,
 ) -> Vec<Contact> {
     let single =
         |probe| vec![Contact { address: entry.into(), ip: None, probe, shares_name: false }];
@@ -80,9 +118,18 @@ async fn probe_entry(
         Ok(listed) => listed,
         Err(error) => return single(Err(error)),
     };
-    let all = &listed | &known.keys().copied().collect();
-    let probes = join_all(all.iter().map(|ip| pool.identify(entry, Some(*ip)))).await;
-    let mut probes = Vec::from_iter(all.into_iter().zip(probes));
+    let probe = |ips: BTreeSet<IpAddr>| {
+        join_all(
+            ips.into_iter().map(|ip| async move { (ip, pool.identify(entry, Some(ip)).await) }),
+        )
+    };
+    let first = sampled.map(|(turn, _)| sample(&listed, turn)).unwrap_or_default();
+    let rest = &(&listed | &known.keys().copied().collect()) - &first;
+    let mut probes = probe(first).await;
+    let found = probes.iter().filter_map(|(_, it)| it.as_ref().ok());
+    if !is_conclusive(found, pool.cluster_name().as_deref(), sampled.and_then(|it| it.1)) {
+        probes.extend(probe(rest).await);
+    }
     // An address that is no longer listed may have been given to another service.
     let is_peer = |ip: &IpAddr, found: &Probed| {
         known.get(ip) == Some(&found.node)
@@ -113,7 +160,7 @@ async fn probe_entry(
 pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOptions) {
     let named = options.join.iter().any(|entry| is_dns_name(entry));
     let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), MIN_BACKOFF);
-    let mut probed = Instant::now();
+    let (mut probed, mut turn) = (Instant::now(), cluster.node.0);
     loop {
         host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
@@ -131,7 +178,11 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
                 continue;
             }
         }
-        let mut contacts = discovery.probe().await;
+        turn = turn.wrapping_add(1);
+        let mut contacts = match missing && cluster.pool.is_spare() {
+            true => discovery.find_members(turn).await,
+            false => discovery.probe().await,
+        };
         other_services::exclude(&mut contacts, cluster.node, &cluster.pool, options);
         let responses = Vec::from_iter(contacts.into_iter().filter_map(|it| it.probe.ok()));
         probed = Instant::now();
@@ -155,5 +206,44 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
             }
         }
         pause = MAX_BACKOFF.min(2 * pause);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_list_is_sampled_and_every_address_has_its_turn() {
+        let list = |count| BTreeSet::from_iter((0..count).map(|n| IpAddr::from([10, 0, 0, n])));
+        assert!(sample(&list(16), 5).is_empty());
+        for count in [17, 24, 100] {
+            let samples = Vec::from_iter((0..20).map(|turn| sample(&list(count), turn)));
+            assert!(samples.iter().all(|it| it.len() == SAMPLE));
+            assert_eq!(BTreeSet::from_iter(samples.into_iter().flatten()), list(count));
+        }
+    }
+
+    #[test]
+    fn a_sample_must_find_several_members_of_the_right_cluster_alone() {
+        let conclusive = |clusters: &[u128], name, expected: Option<u128>| {
+            let found = Vec::from_iter((1..).zip(clusters).map(|(node, &id)| Probed {
+                address: String::new(),
+                node: NodeId(node),
+                bootstrapping: false,
+                discovered: BTreeSet::new(),
+                unanswered: Vec::new(),
+                cluster_name: Some("shop".into()),
+                cluster_size: None,
+                cluster: (id > 0).then_some(ClusterId(id)),
+            }));
+            is_conclusive(found.iter(), name, expected.map(ClusterId))
+        };
+        assert!(conclusive(&[7, 0, 7, 7], Some("shop"), None));
+        assert!(conclusive(&[7, 7, 7], Some("shop"), Some(7)));
+        assert!(!conclusive(&[7, 0, 7], Some("shop"), None));
+        assert!(!conclusive(&[7, 7, 7, 8], Some("shop"), None));
+        assert!(!conclusive(&[7, 7, 7], Some("shop"), Some(8)));
+        assert!(!conclusive(&[7, 7, 7], Some("mail"), None) && !conclusive(&[7, 7, 7], None, None));
     }
 }
