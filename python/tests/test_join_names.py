@@ -64,3 +64,9 @@ def test_health_reports_a_second_cluster_behind_the_name(service):
         # The other node still answers, but its address is no longer this service's.
         service.publish([0], "records 0")
         until(lambda: not any("another cluster" in problem for problem in db.health().problems))
+
+
+def test_a_few_members_are_found_among_many_stale_records(service):
+    db = service.three()[0].client()
+    service.publish(range(40))
+    assert cluster_of(service.serve(3, "--join", service.name, "--bootstrap-expect=3")) == db.status().cluster
