@@ -39,6 +39,23 @@ def test_spares_link_only_to_the_members_that_store_data(nodes):
         nodes[3].client().remove(nodes[4].id)
 
 
+def test_a_client_links_to_few_spares_and_survives_without_them(service, nodes):
+    spares = nodes[3:]
+    until(lambda: all(incoming(spare) <= 3 for spare in spares))
+    before = list(map(incoming, spares))
+    with distkv.connect(service.address(0)) as thin:
+        # The next reply has a newer epoch, so the client refreshes its routes.
+        service.node(9, ephemeral=True)
+
+        def linked():
+            thin.put("other", "value")
+            return [spare for spare, earlier in zip(spares, before, strict=True) if incoming(spare) > earlier]
+
+        until(lambda: len(linked()) in (2, 3))
+        together(distkv.Node.close, nodes[:3] + linked())
+        until(lambda: is_whole(thin))
+
+
 def test_a_spare_learns_that_another_has_died(service, nodes):
     other = serve_spare(service, 9)
     until(lambda: states(nodes[3]).get(service.address(9)) == "up")

@@ -7,6 +7,7 @@
 mod connect;
 mod hosted;
 mod seed;
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -52,6 +53,8 @@ struct Inner {
     foreign: RwLock<Option<ForeignCluster>>,
     refreshing: AtomicBool,
     round_robin: AtomicUsize,
+    /// Random, to spread clients over the spares.
+    salt: u64,
 }
 
 /// Consecutive refreshes in which only another cluster has answered.
@@ -80,6 +83,7 @@ struct RoutingTable {
 impl Router {
     fn new(pool: Pool, endpoints: Vec<String>) -> Router {
         Router(Arc::new(Inner {
+            salt: pool.random(),
             pool,
             endpoints: RwLock::new(endpoints),
             table: RwLock::default(),
@@ -328,9 +332,10 @@ impl Router {
         })
     }
 
-    /// Requests routes from all members and endpoints concurrently, and applies the first valid reply.
+    /// Requests routes from the endpoints and some members concurrently, and applies the first valid reply.
     async fn fetch_routes(&self, timeout: Duration) -> Result<()> {
-        let (mut peers, sent_at) = (self.members(), Instant::now());
+        let mut peers = Vec::from_iter(self.sources().into_iter().map(|node| self.node(node)));
+        let sent_at = Instant::now();
         peers.extend(
             self.0.endpoints.read().iter().map(|endpoint| self.0.pool.address_peer(endpoint)),
         );
@@ -415,7 +420,7 @@ async fn follow_members(router: Weak<Inner>, mut linked: watch::Receiver<BTreeSe
             linked.wait_for(|now| !std::mem::replace(&mut before, now.clone()).is_subset(now));
         drop(tokio::time::timeout(REFRESH_INTERVAL, lost).await);
         let Some(router) = router.upgrade().map(Router) else { return };
-        // A refresh dials every member, so an open link is tried first.
+        // A refresh dials several members, so an open link is tried first.
         if router.is_linked() {
             let sent_at = Instant::now();
             let response = router.any_node().call(message::Route {}.into(), REFRESH_TIMEOUT).await;

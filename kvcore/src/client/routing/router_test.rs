@@ -57,3 +57,25 @@ async fn routes_with_an_older_epoch_are_rejected() {
     router.apply_routes(routes(5, [2, 1]), Instant::now()).unwrap();
     assert_eq!(leaders(&router), [Some(NodeId(2)), Some(NodeId(1))]);
 }
+
+#[tokio::test]
+async fn a_refresh_asks_the_holders_and_the_same_few_spares_until_they_are_down() {
+    let router = router();
+    let member = |node| message::Member { node, address: "no port".into(), ..Default::default() };
+    let holders = vec![message::Holders { nodes: vec![7, 50, 99] }; 2];
+    let members = (1..=100).map(member).collect();
+    let routes = message::Routes { members, holders, ..routes(5, [7, 50]) };
+    router.apply_routes(routes, Instant::now()).unwrap();
+    let sources = router.sources();
+    assert_eq!(sources.len(), 6);
+    assert!(sources.is_superset(&[7, 50, 99].map(NodeId).into()));
+    assert_eq!(router.sources(), sources);
+
+    // No member has a valid address, so each refresh must move on to other spares.
+    let mut asked = BTreeSet::new();
+    for _ in 0..33 {
+        asked.extend(router.sources());
+        router.fetch_routes(Duration::from_secs(60)).await.unwrap_err();
+    }
+    assert_eq!(asked.len(), 100);
+}

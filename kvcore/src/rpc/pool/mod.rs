@@ -184,6 +184,11 @@ impl Pool {
         self.0.env.clock.wall_ms()
     }
 
+    /// A random number.
+    pub(crate) fn random(&self) -> u64 {
+        self.0.env.entropy.next_u64()
+    }
+
     /// Cluster time, as this process knows it.
     pub fn time(&self) -> &ClusterTime {
         &self.0.time
