@@ -142,8 +142,8 @@ async fn confirmed(
     let nodes = transfers.iter().map(|(_, to)| to.node).sorted().dedup();
     let probes = Vec::from_iter(nodes.map(|node| {
         // `heirs` is the wire name for transfer targets.
-        let heirs = transfers.iter().filter(|it| it.1.node == node).map(|it| it.1.id.0).collect();
-        let ping = message::Ping { heirs, ..message::Ping::default() };
+        let targets = transfers.iter().filter(|it| it.1.node == node).map(|it| it.1.id.0);
+        let ping = message::Ping { heirs: targets.collect(), ..message::Ping::default() };
         cluster.pool.node(node).call(ping.into(), cluster.timers.for_network(PROBE_TIMEOUT))
     }));
     let (mut ready, mut timed_out) = (BTreeSet::new(), false);
