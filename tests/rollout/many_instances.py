@@ -133,8 +133,9 @@ def run(root: Path, options: argparse.Namespace) -> None:
 def main() -> None:
     """Runs in a temporary directory, unless the logs are to be kept."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--instances", type=int, default=100)
-    parser.add_argument("--surge", type=int, default=10, help="new instances that start at a time")
+    parser.add_argument("--instances", type=int, default=50)
+    # Each start, and each preStop hook, keeps a core busy. Many more than there are cores starve the members.
+    parser.add_argument("--surge", type=int, default=os.cpu_count(), help="new instances that start at a time")
     parser.add_argument("--seconds", type=float, default=20, help="of each idle measurement")
     parser.add_argument("--seed", type=int, default=1, help="chooses the order in which instances stop")
     parser.add_argument("--logs", type=Path, help="a new directory that keeps the instances' logs")

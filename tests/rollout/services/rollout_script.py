@@ -1,4 +1,4 @@
-"""A service without a framework. It writes once a second, unless the file `idle` is beside its journal."""
+"""A service without a framework. It writes once a second, or only once while the file `idle` is beside its journal."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ with distkv.connect(os.environ["LOCATION"]) as db, journal.with_suffix(".times")
 
     def put(key: str) -> None:
         """Also records how long the write took."""
-        while journal.with_name("idle").exists():
+        while times.tell() and journal.with_name("idle").exists():
             time.sleep(1)
         began = time.monotonic()
         db.put(key, key)
