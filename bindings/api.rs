@@ -57,6 +57,7 @@ struct UserInfo;
 #[by_hand = "swift"]
 struct AccessList;
 
+#[added = "archive_lag_ms"]
 struct HealthReport;
 struct MemberLevel;
 struct UpgradeStatus;

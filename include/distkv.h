@@ -3617,8 +3617,9 @@ distkv_future *distkv_client_health_async(const distkv_client *client,
  * certificate. The cluster is healthy only if there are no problems. Since API version 13.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms"} (later
- * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms",
+ * "archive_lag_ms"} (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it
+ * with distkv_bytes_free.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_health_report_json(const distkv_client *client,

@@ -55,9 +55,26 @@ esac
 level=${OPTIMIZE:-3}
 toolchain=$cache/zig-$(python -m ziglang version)-$zig-O$level
 mkdir -p "$toolchain"
+frameworks=
+if [ $system = Darwin ]; then
+    # Zig has no frameworks. The archive's client depends on a crate that links this one to find the local time zone.
+    frameworks=" -F$toolchain"
+    mkdir -p "$toolchain/CoreFoundation.framework"
+    cat >"$toolchain/CoreFoundation.framework/CoreFoundation.tbd" <<END
+--- !tapi-tbd
+tbd-version: 4
+targets: [x86_64-macos, arm64-macos]
+install-name: /System/Library/Frameworks/CoreFoundation.framework/Versions/A/CoreFoundation
+exports:
+  - targets: [x86_64-macos, arm64-macos]
+    symbols: [_CFRelease, _CFStringGetBytes, _CFStringGetCStringPtr, _CFStringGetLength, _CFTimeZoneCopySystem,
+              _CFTimeZoneGetName, _CFTimeZoneResetSystem]
+...
+END
+fi
 for tool in cc c++ ar ranlib; do
     flags=
-    [[ $tool != c* ]] || flags="-target $zig -g0 -fno-sanitize=undefined"
+    [[ $tool != c* ]] || flags="-target $zig -g0 -fno-sanitize=undefined$frameworks"
     cat >"$toolchain/$tool" <<END
 #!/usr/bin/env bash
 exec cargo-zigbuild zig $tool -- $flags "\$@"

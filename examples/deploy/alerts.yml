@@ -159,12 +159,20 @@ groups:
           description: Check time synchronization. At 300 s, nodes refuse each other.
 
       - alert: DistkvBackupOld
-        expr: time() - max by (job) (distkv_last_backup_timestamp_seconds) > 30 * 3600
+        expr: time() - max by (job) (distkv_last_backup_timestamp_seconds) > 30 * 3600 unless on (job) distkv_archive_lag_seconds
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no recent backup"
           description: Check the job that runs `distkv backup`. Backups are recorded from feature level 10 on.
+
+      - alert: DistkvArchiveLag
+        expr: min by (job) (distkv_archive_lag_seconds) > 90
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.job }} lacks recent writes"
+          description: A loss of all disks would lose them. `distkv health` gives the cause.
 
       - alert: DistkvDeadJobs
         expr: max by (job, queue) (distkv_queue_jobs{state="dead"}) > 0

@@ -2,6 +2,8 @@
 
 pub mod api;
 #[doc(hidden)]
+pub mod archive;
+#[doc(hidden)]
 pub mod backup;
 #[doc(hidden)]
 pub mod client;

@@ -333,6 +333,16 @@ class HealthReport:
     """The largest difference between the wall clocks of two reachable members; `None` from an older node."""
     backup_age_ms: int | None
     """The age of the last complete backup; `None` if none is recorded, which needs feature level 10."""
+    archive_lag_ms: int | None = field(default=None, compare=False)
+    """The archive has every write that was acknowledged this long ago; `None` without an archive, or while that is
+    unknown."""
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> object:
+            # Pickles of earlier releases lack the last fields. Python 3.11.2 would replace a `__setstate__`.
+            defaults = {one.name: one.default for one in fields(self) if not one.compare}
+            return defaults[name] if name in defaults else object.__getattribute__(self, name)
 
     def __bool__(self) -> bool:
         """Whether the check passed."""

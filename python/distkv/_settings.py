@@ -50,6 +50,9 @@ class Settings(_TlsSettings, total=False):
     backup_dir: FilePath | None
     backup_interval: Duration | None
     backup_keep: int | None
+    archive: FilePath | None
+    archive_interval: Duration | None
+    archive_retention: Duration | None
     heartbeat_interval: Duration | None
     election_timeout: Duration | None
     bootstrap_expect: int | None

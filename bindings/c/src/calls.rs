@@ -1242,8 +1242,9 @@ pub extern "C" fn distkv_client_health_async(
 /// certificate. The cluster is healthy only if there are no problems. Since API version 13.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
-/// @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms"} (later
-/// versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms",
+/// "archive_lag_ms"} (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it
+/// with distkv_bytes_free.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_health_report_json(

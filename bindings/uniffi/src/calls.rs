@@ -459,7 +459,7 @@ impl ClientHandle {
         &self,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
-    ) -> Result<HealthReport, CallError> {
+    ) -> Result<HealthReportFields, CallError> {
         let start = || {
             let options = options.options()?;
             Ok(self.client.health_report(options))
@@ -1276,7 +1276,7 @@ impl Export<AccessList> for api::AccessList {
 
 /// The result of a health check.
 #[derive(Clone, Debug, uniffi::Record)]
-pub struct HealthReport {
+pub struct HealthReportFields {
     /// One sentence per problem. Empty if the cluster is healthy.
     pub problems: Vec<String>,
     /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
@@ -1285,15 +1285,19 @@ pub struct HealthReport {
     pub clock_skew_ms: Option<i64>,
     /// The age of the last complete backup; `null` if none is recorded, which needs feature level 10.
     pub backup_age_ms: Option<i64>,
+    /// The archive has every write that was acknowledged this long ago; `null` without an archive, or while that
+    /// is unknown.
+    pub archive_lag_ms: Option<i64>,
 }
 
-impl Export<HealthReport> for api::HealthReport {
-    fn export(self) -> HealthReport {
-        HealthReport {
+impl Export<HealthReportFields> for api::HealthReport {
+    fn export(self) -> HealthReportFields {
+        HealthReportFields {
             problems: self.problems.export(),
             warnings: self.warnings.export(),
             clock_skew_ms: self.clock_skew_ms.export(),
             backup_age_ms: self.backup_age_ms.export(),
+            archive_lag_ms: self.archive_lag_ms.export(),
         }
     }
 }

@@ -34,10 +34,14 @@ mod shared;
 mod standby;
 mod store;
 
+#[doc(hidden)]
+pub use admin::backup::is_archived;
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
 pub use admin::backup::{backup_origin, restore, verify_backup};
 pub use client::{Changed, Client, Entry};
+#[doc(hidden)]
+pub use config::input::parse_time;
 pub use config::input::{parse_duration, resolve_path};
 pub use config::location::Location;
 pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
@@ -91,8 +95,8 @@ pub use crate::types::access::{
     RoleInfo, UserInfo, check_name,
 };
 pub use crate::types::config::{
-    BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling,
-    ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,
+    ArchiveOptions, BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale,
+    Retune, Scaling, ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,
 };
 pub use crate::types::consumer::{ClaimOptions, JobOutcome, WorkerOptions};
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};

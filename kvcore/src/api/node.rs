@@ -329,6 +329,7 @@ pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
     }
     config.data_dir.iter_mut().for_each(input::make_absolute);
     config.backup.dir.iter_mut().for_each(input::make_absolute);
+    config.archive.location.iter_mut().for_each(input::make_absolute_unless_url);
     config.tls.paths().for_each(input::make_absolute);
     fork::install_handlers();
     Ok(())

@@ -6,8 +6,6 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::client::{Client, Target};
 use super::config::options::ClientOptions;
 use super::execution::op::Op;
@@ -18,7 +16,7 @@ use super::participant::Participant;
 use super::process::system;
 use super::standby::{Hosts, POLL, start_participant};
 use crate::client::Router;
-use crate::node::{SharedFile, Waiting, with_recorded_settings};
+use crate::node::{SharedFile, Waiting, since_recovering, with_recorded_settings};
 use crate::raft::blocking;
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::{NodeOptions, cluster_name};
@@ -84,8 +82,6 @@ async fn connect(
         host_keys: options.data_dir.as_deref().map(SharedFile::keys),
         ..Security::default()
     };
-    // Later than the node's own timeout, whose error is more specific.
-    let deadline = Instant::now() + options.start_timeout + CONNECT_TIMEOUT;
     let mut failure = None;
     let dir = options.data_dir.as_deref().unwrap_or("".as_ref()).display();
     let connecting = async {
@@ -124,7 +120,12 @@ async fn connect(
             tokio::time::sleep(POLL).await;
         }
     };
-    let Ok(connected) = tokio::time::timeout_at(deadline, waiting.during(connecting)).await else {
+    let connected = tokio::select! {
+        biased;
+        connected = waiting.during(connecting) => Some(connected),
+        () = start_expired(&options) => None,
+    };
+    let Some(connected) = connected else {
         let cause = "the process that hosts the shared store does not answer; check that it is not stopped or in another network namespace";
         let error = Error::new(Kind::Unavailable, cause);
         return Err(failure.into_iter().fold(error, Error::because));
@@ -132,6 +133,20 @@ async fn connect(
     let (pool, router) = connected?;
     spawn_follow(&router, hosts, Vec::new());
     Ok((pool, router))
+}
+
+/// Returns later than the node's own timeout, whose error is more specific, and which a recovery from the archive restarts.
+async fn start_expired(options: &NodeOptions) {
+    let limit = options.start_timeout + CONNECT_TIMEOUT;
+    let mut left = limit;
+    while !left.is_zero() {
+        tokio::time::sleep(left).await;
+        let Some(dir) = options.data_dir.clone() else { return };
+        let since =
+            tokio::time::timeout(CONNECT_TIMEOUT, blocking(move || Ok(since_recovering(&dir))))
+                .await;
+        left = limit.saturating_sub(since.ok().and_then(|it| it.ok()).flatten().unwrap_or(limit));
+    }
 }
 
 /// Makes a forked child a participant of its parent's store. Call it inside a runtime.

@@ -42,10 +42,25 @@ impl<'a> Record<'a> {
     ///
     /// # Errors
     /// `Corruption`, also for a record that exceeds the limits.
-    pub fn decode_all(mut encoded: &'a [u8]) -> Result<Vec<Record<'a>>> {
+    pub fn decode_all(encoded: &'a [u8]) -> Result<Vec<Record<'a>>> {
+        Record::decode(encoded, false)
+    }
+
+    /// In an increment of the archive, the record of a key that a backup would not have.
+    pub(crate) fn tombstone(key: &'a [u8]) -> Record<'a> {
+        Record { key, value: &[], revision: 0, ttl_ms: 0 }
+    }
+
+    pub(crate) fn is_tombstone(&self) -> bool {
+        self.revision == 0
+    }
+
+    /// As [`decode_all`](Record::decode_all), which refuses `tombstones`.
+    pub(crate) fn decode(mut encoded: &'a [u8], tombstones: bool) -> Result<Vec<Record<'a>>> {
         let mut records = Vec::new();
         while !encoded.is_empty() {
             let (record, rest) = Record::take(encoded)
+                .filter(|(record, _)| tombstones || !record.is_tombstone())
                 .ok_or_else(|| Error::new(Kind::Corruption, "a record of the backup is invalid"))?;
             records.push(record);
             encoded = rest;
@@ -59,7 +74,6 @@ impl<'a> Record<'a> {
         let (value, rest) = rest.split_at_checked(value)?;
         let valid = (1..=limits::KEY_BYTES).contains(&key.len())
             && value.len() <= limits::VALUE_BYTES
-            && revision != 0
             && Duration::from_millis(ttl_ms) <= limits::LONGEST_TTL;
         valid.then_some((Record { key, value, revision, ttl_ms }, rest))
     }
@@ -82,7 +96,7 @@ impl Block {
 }
 
 /// The encoded records in the payload of a frame.
-pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn decompress(payload: &[u8]) -> Result<Vec<u8>> {
     let corrupt = || Error::new(Kind::Corruption, "a block does not decompress");
     let (size, compressed) = lz4_flex::block::uncompressed_size(payload).map_err(|_| corrupt())?;
     let records = (size <= FRAME_BYTES).then(|| lz4_flex::block::decompress(compressed, size));

@@ -53,7 +53,7 @@ impl Header {
         if self.rules.is_empty() { 1 } else { VERSION }
     }
 
-    pub(super) fn validate(&self) -> Result<()> {
+    pub(crate) fn validate(&self) -> Result<()> {
         self.cluster.parse::<ClusterId>()?;
         self.settings.validate()?;
         let mut earlier = Rules::default();

@@ -2,6 +2,7 @@
 //!
 //! - `header` describes a backup, and `block` encodes its keys.
 //! - `writer` and `reader` frame and checksum them. `destination` replaces a file atomically.
+//! - `rotation` names and deletes scheduled backups; `predecessor` finds those of an earlier cluster.
 //! - `options` holds the options of backups and restores.
 //!
 //! A backup holds keys, not replicas, so it does not depend on the layout of the engine or the log. All I/O here blocks.
@@ -10,10 +11,12 @@ mod block;
 mod destination;
 mod header;
 mod options;
+pub(crate) mod predecessor;
 mod reader;
 pub(crate) mod rotation;
 mod writer;
 
+pub(crate) use block::decompress;
 pub use block::{BLOCK_BYTES, Block, Record};
 pub use destination::Destination;
 pub use header::{BackupInfo, BackupOrigin, Header, Totals};

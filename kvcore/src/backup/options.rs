@@ -1,7 +1,7 @@
 //! The options of backups and restores, and their progress reports.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::types::Revision;
 
@@ -52,6 +52,8 @@ pub struct RestoreOptions {
     pub replication_factor: Option<u8>,
     /// Whether to leave out the backup's tokens, some of which may have been revoked since. Default: they are restored, with a warning.
     pub drop_tokens: bool,
+    /// For an archive: restore its last state before this time. Default: its latest.
+    pub at: Option<SystemTime>,
     /// For a running cluster: the timeout of each request. Default: the client's.
     pub timeout: Option<Duration>,
     /// Called after each block. Default: none.

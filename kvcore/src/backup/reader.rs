@@ -109,6 +109,11 @@ impl Reader {
         &self.header
     }
 
+    /// Whether a key follows the header.
+    pub(super) fn has_keys(mut self) -> bool {
+        matches!(self.frames.array(), Ok([BLOCK]))
+    }
+
     /// Passes each block's records to `visit`, then checks that the backup is complete. Returns its summary and id.
     ///
     /// # Errors

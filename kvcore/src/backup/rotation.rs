@@ -37,6 +37,19 @@ pub(crate) fn prune(dir: &Path, cluster: ClusterId, number: u64, keep: u32) -> R
     Ok(earlier.rev().skip(keep as usize).try_for_each(|(_, path)| fs::remove_file(path))?)
 }
 
+/// The scheduled backups of all clusters, the latest first by the time in their names.
+pub(super) fn all(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        if name.to_str().is_some_and(|it| it.starts_with("distkv-") && it.ends_with(".backup")) {
+            found.push(dir.join(name));
+        }
+    }
+    found.sort_by(|one, other| other.cmp(one));
+    Ok(found)
+}
+
 /// The cluster's files by number, which does not depend on any clock.
 fn list(dir: &Path, cluster: ClusterId, suffix: &str) -> Result<Vec<(u64, PathBuf)>> {
     let (infix, mut found) = (format!("Z-{cluster}-"), Vec::new());

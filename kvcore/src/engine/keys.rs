@@ -297,6 +297,14 @@ pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
     })
 }
 
+/// The user's key whose value or expiry a stored key holds.
+pub(crate) fn value_or_expiry_of(family: Family, stored: &[u8]) -> Option<&[u8]> {
+    match (family, stored.get(GROUP_BYTES..)?) {
+        (Family::Data, key) | (Family::Meta, [EXPIRY, 0, key @ ..]) => Some(key),
+        _ => None,
+    }
+}
+
 /// Replaces the group prefix of a stored key.
 pub fn regrouped(stored: &[u8], group: GroupId) -> Vec<u8> {
     data(group, stored.get(GROUP_BYTES..).unwrap_or_default())

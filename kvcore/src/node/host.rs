@@ -16,18 +16,20 @@ use super::storage::Storage;
 use super::storage::corruption::CorruptReplicas;
 use crate::engine::{keys, range_deletes};
 use crate::metadata::{Metadata, State};
-use crate::partition::{ExpiryLimit, ReadPools, Replica, ReplicaOptions};
+use crate::partition::{ChangeBudget, ExpiryLimit, ReadPools, Replica, ReplicaOptions};
 use crate::raft::blocking_in_place;
 use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
 use crate::rpc::message::{CpuLoad, SplitProgress};
 use crate::tasks::spawn_blocking;
-use crate::types::config::NodeConfig;
+use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{Environment, Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result};
 use crate::wal::Tag;
 
 /// How long a deletion waits for a stalled engine.
 const ERASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The keys that the archive lacks take up to 1/N of the memory limit.
+const CHANGES_DIVISOR: u64 = 8;
 /// The period of the ticks that the background tasks of an idle node share.
 const IDLE_TICK: Duration = Duration::from_millis(500);
 
@@ -50,6 +52,8 @@ pub(super) struct ReplicaStats {
 pub(super) struct Host {
     node: NodeId,
     config: NodeConfig,
+    /// `None` without an archive.
+    changes: Option<ChangeBudget>,
     pool: Pool,
     storage: Arc<Storage>,
     env: Environment,
@@ -80,14 +84,18 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn new(
         node: NodeId,
-        config: NodeConfig,
+        options: &NodeOptions,
         pool: Pool,
         storage: Arc<Storage>,
         env: Environment,
         corruption: Arc<CorruptReplicas>,
         metadata: Metadata,
     ) -> Result<Host> {
+        let config = options.config.clone();
+        let tracked =
+            usize::try_from(config.storage.memory_limit / CHANGES_DIVISOR).unwrap_or(usize::MAX);
         Ok(Host {
+            changes: options.archive.location.as_ref().map(|_| ChangeBudget::new(tracked)),
             local_reads: LocalReadMetrics::new()
                 .map_err(|error| Error::internal("cannot create a metric").because(error))?,
             confirmer: Confirmer::new(pool.clone(), config.timers.heartbeat),
@@ -312,6 +320,7 @@ impl Host {
             confirmer: self.confirmer.clone(),
         })
         .await
+        .inspect(|replica| self.changes.iter().for_each(|it| replica.track_changes(it.clone())))
     }
 
     /// Whether a removed replica has left data behind since the last call.

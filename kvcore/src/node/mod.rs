@@ -64,6 +64,7 @@ pub use service::operator::locks::{LockInfo, LockList};
 pub use service::operator::quotas::{QuotaList, RateQuota, SizeQuota};
 pub use service::operator::top::{BusyCaller, BusyKey, Top};
 pub use service::operator::usage::{PrefixUsage, Usage};
+pub(crate) use storage::directory::since_recovering;
 pub(crate) use storage::drain_file::{DrainFile, DrainReport, DrainStatus};
 pub(crate) use storage::has_single_file_state;
 #[cfg(feature = "rocksdb")]

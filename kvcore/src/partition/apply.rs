@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use super::backup::Restore;
+use super::backup::{Changes, Restore};
 use super::entry::Entry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
@@ -18,7 +18,7 @@ use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
 use super::{expiry, key_groups, queues};
 use crate::engine::{Batch, Engine, Family, Operation, keys};
-use crate::raft::{Apply, Reply};
+use crate::raft::{Apply, Reply, offline};
 use crate::types::{
     Bug, Change, Command, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
     injected, limits,
@@ -36,6 +36,7 @@ pub(super) struct Partition {
     pub(super) journal: Journal,
     pub(super) queues: queues::apply::State,
     pub(super) restore: Restore,
+    pub(super) changes: Changes,
     pub(super) split: split::apply::Record,
     pub(super) tracker: Tracker,
     /// Shares the header's time with the proposer.
@@ -94,6 +95,7 @@ impl Partition {
             journal: Journal::new(group, Feed::default()),
             queues: Default::default(),
             restore: Restore::default(),
+            changes: Changes::default(),
             split: Default::default(),
             tracker: Tracker::default(),
             log_time: LogTime::default(),
@@ -136,7 +138,7 @@ impl Partition {
     }
 
     pub(super) fn was_written(&self) -> bool {
-        self.header.revision >= self.split.step()
+        self.header.revision >= self.split.step() && !self.restore.is_floor(self.header.revision)
     }
 
     /// Raises the revision counter to at least `revision`, keeping its remainder modulo the split step.
@@ -309,6 +311,7 @@ impl Apply for Partition {
         self.split = split::apply::Record::read(view.as_ref(), self.group)?;
         self.set_key_groups(key_groups::apply::Record::read(view.as_ref(), self.group)?);
         self.tracker.loaded(self.split.sealed);
+        self.changes.loaded(offline::applied(view.as_ref(), self.group)?.map_or(0, |at| at.index));
         self.sessions.load(view.as_ref())
     }
 
@@ -330,6 +333,7 @@ impl Apply for Partition {
             // Not even the clocks advance: nodes copy the state at different times.
             return Ok(Reply::Outcomes(vec![Outcome::Sealed; entry.commands.len()]));
         }
+        let earlier = batch.len();
         (self.sessions.level, self.journal.level) = (entry.level, entry.level);
         transactions::apply::begin_entry(&self.locks, at.index);
         self.advance_time(entry.time_ms);
@@ -341,6 +345,7 @@ impl Apply for Partition {
         });
         let outcomes: Result<Vec<Outcome>> = outcomes.collect();
         self.journal.end_entry(batch)?;
+        self.changes.record(at.index, batch.operations_from(earlier));
         self.store_header(batch)?;
         Ok(Reply::Outcomes(outcomes?))
     }

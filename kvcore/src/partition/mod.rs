@@ -58,6 +58,7 @@ mod writer;
 
 #[cfg(feature = "rocksdb")]
 pub(crate) use apply::state_machine;
+pub(crate) use backup::ChangeBudget;
 pub use backup::{Export, Importer, Pinned, Summary, commits};
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};

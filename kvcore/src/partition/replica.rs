@@ -95,6 +95,7 @@ pub struct Replica {
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
     pub(super) tracker: Tracker,
+    pub(super) changes: super::backup::Changes,
     /// The operations that it has served as the leader.
     pub requests: AtomicU64,
 }
@@ -116,6 +117,7 @@ impl Replica {
         let deletions = apply.deletions.clone();
         deletions.skip(env.entropy.next_u64());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
+        let changes = apply.changes.clone();
         let (key_groups, consumers) =
             (apply.shared_key_groups.clone(), apply.queues.consumers.clone());
         let stamper = Stamper::new(apply.expiry.applied.clone(), &env, options.replica);
@@ -159,6 +161,7 @@ impl Replica {
             key_groups,
             restoring,
             tracker,
+            changes,
             requests: AtomicU64::default(),
         })
     }

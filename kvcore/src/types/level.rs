@@ -55,8 +55,10 @@ pub(crate) const MACHINES: FeatureLevel = 14;
 /// Members have tagged attributes in the metadata.
 pub(crate) const ATTRIBUTES: FeatureLevel = 15;
 
+/// A new cluster's revisions can start above those of earlier backups, and it still accepts a restore.
+pub(crate) const REVISION_FLOOR: FeatureLevel = 16;
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = ATTRIBUTES;
+pub const SUPPORTED: FeatureLevel = REVISION_FLOOR;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

@@ -12,7 +12,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         &[
             "types",
             "placement engine wal backup tasks",
-            "rpc",
+            "archive rpc",
             "raft client",
             "partition metadata",
             "node",

@@ -1,13 +1,16 @@
 //! Backup, verification, restore and salvage. `docs/recovery.md` explains when to use each.
+//!
+//! In place of a file, each but salvage takes the URL of an object in a bucket, and each that reads takes an archive.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::api::client::Client;
-use crate::api::config::input::make_absolute;
+use crate::api::config::input::{make_absolute, make_absolute_unless_url};
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
 use crate::api::process::{fork, system};
@@ -16,8 +19,8 @@ use crate::backup::{
     RestoreOptions, Source,
 };
 use crate::client::{PrefixRestoreOptions, RestoredPrefix};
-use crate::node;
 use crate::types::{Error, Kind, Result};
+use crate::{archive, node};
 
 /// How long a cancelled restore may take to stop and clean up.
 const CLEANUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
@@ -40,7 +43,7 @@ impl Client {
 
     fn start_backup(&self, mut destination: Destination, options: BackupOptions) -> Op<BackupInfo> {
         if let Destination::File(path) = &mut destination {
-            make_absolute(path);
+            make_absolute_unless_url(path);
         }
         let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| {
@@ -56,7 +59,7 @@ impl Client {
     /// As [`verify_backup`]; `InvalidArgument` if the cluster has been written to, or has fewer partitions than the backup;
     /// `PermissionDenied` unless the caller is an administrator; `Unsupported` below feature level 5; as [`put`](Client::put).
     pub fn restore(&self, mut path: PathBuf, options: RestoreOptions) -> Op<BackupInfo> {
-        make_absolute(&mut path);
+        make_absolute_unless_url(&mut path);
         let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| async move { client.restore(path, options, timeout).await }.boxed())
     }
@@ -76,7 +79,7 @@ impl Client {
         prefix: Bytes,
         options: PrefixRestoreOptions,
     ) -> Op<RestoredPrefix> {
-        make_absolute(&mut path);
+        make_absolute_unless_url(&mut path);
         let timeout = options.timeout.unwrap_or(self.default_timeout());
         self.start(|client| {
             async move { client.restore_prefix(path, prefix, options, timeout).await }.boxed()
@@ -92,6 +95,11 @@ pub fn backup_origin(path: &Path) -> Result<BackupOrigin> {
     Ok(BackupOrigin::new(Reader::open(crate::api::resolve_path(path).into())?.header()))
 }
 
+/// For the CLI: whether a path names something in a bucket, or an archive's directory. Blocks.
+pub fn is_archived(path: &Path) -> bool {
+    archive::is_archived(path)
+}
+
 /// Reads a backup completely, and checks it.
 ///
 /// # Errors
@@ -101,7 +109,7 @@ pub fn verify_backup(source: impl Into<Source>, progress: Option<OnProgress>) ->
     let verify: Work = Box::new(|source, proceed| {
         Ok(Reader::open(source)?.read_all(&mut |_, read| proceed(read))?.0)
     });
-    run_offline(source.into(), progress, verify)
+    run_offline(source.into(), None, progress, verify)
 }
 
 /// Restores a backup into a data directory. A node started on it is the first of a new cluster, which others join. On
@@ -121,15 +129,15 @@ pub fn restore(
     {
         return Op::ready(Err(error));
     }
-    let progress = options.progress.clone();
+    let (at, progress) = (options.at, options.progress.clone());
     let restore: Work = Box::new(move |source, proceed| {
         node::restore(source, &data_dir, &options, &system::environment(), proceed)
     });
-    run_offline(source.into(), progress, restore)
+    run_offline(source.into(), at, progress, restore)
 }
 
-/// Locks and reads the data directories of the stopped survivors of a cluster, without changing them. The result reports
-/// what may be missing, and writes a backup. Blocks.
+/// Locks and reads the data directories of the stopped survivors of a cluster, without changing them. An ephemeral node may
+/// be running. The result reports what may be missing, and writes a backup. Blocks.
 ///
 /// # Errors
 /// `InvalidArgument` for a directory that is missing, in use or not a data directory; `WrongCluster` if they belong to
@@ -144,15 +152,26 @@ pub fn salvage(data_dirs: &[PathBuf]) -> Result<node::Salvage> {
 type Work = Box<dyn FnOnce(Source, &dyn Fn(Progress) -> Result<()>) -> Result<BackupInfo> + Send>;
 
 /// Runs blocking work on a dedicated thread. The operation completes only after that thread has exited.
-fn run_offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<BackupInfo> {
+fn run_offline(
+    mut source: Source,
+    at: Option<SystemTime>,
+    progress: Option<OnProgress>,
+    work: Work,
+) -> Op<BackupInfo> {
     if let Source::File(path) = &mut source {
-        make_absolute(path);
+        make_absolute_unless_url(path);
     }
     let runtime = match Runtime::start("distkv-restore", 1) {
         Ok(runtime) => runtime,
         Err(error) => return Op::ready(Err(error)),
     };
     let run = async move {
+        let copy = match &source {
+            Source::File(path) => archive::download(path, at).await?,
+            Source::Stream(_) if at.is_some() => return Err(archive::no_history()),
+            Source::Stream(_) => None,
+        };
+        let source = copy.map_or(source, |file| Source::Stream(Box::new(file)));
         let alive = Arc::new(());
         let weak_alive = Arc::downgrade(&alive);
         let proceed = move |read| {

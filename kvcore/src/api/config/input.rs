@@ -1,9 +1,11 @@
 //! Paths, durations and endpoints as users write them, for the CLI and all bindings.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 
-use crate::types::config::check_address;
+use crate::types::config::{Bucket, check_address};
+use crate::types::os::warn_of_usage;
 use crate::types::{Error, Result};
 
 /// Makes a path absolute. A first component `~` means the home directory, unless the literal path names a file or a
@@ -17,6 +19,13 @@ pub fn resolve_path(path: &Path) -> PathBuf {
 /// Symbolic links stay, since certificate rotation may replace them.
 pub(in crate::api) fn make_absolute(path: &mut PathBuf) {
     *path = resolve_path(path);
+}
+
+/// As [`make_absolute`], but leaves the URL of a bucket as it is, unless a file has that name.
+pub(in crate::api) fn make_absolute_unless_url(path: &mut PathBuf) {
+    if !Bucket::is_named_by(path) || path.is_file() {
+        make_absolute(path);
+    }
 }
 
 fn has_content(path: &Path) -> bool {
@@ -36,7 +45,45 @@ fn expand_home(
 pub fn parse_duration(text: &str) -> Option<Duration> {
     match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(text).ok(),
+        Err(_) => humantime::parse_duration(text).ok().inspect(|_| warn_of_months(text)),
+    }
+}
+
+/// Warns once in each process, because a value is parsed several times.
+fn warn_of_months(text: &str) {
+    static WARNED: AtomicBool = AtomicBool::new(false);
+    if has_month_symbol(text) && !WARNED.swap(true, Ordering::Relaxed) {
+        warn_of_usage(&format!(
+            "`M` in the duration `{}` means months; write `m` for minutes, or `months`",
+            text.escape_debug()
+        ));
+    }
+}
+
+fn has_month_symbol(text: &str) -> bool {
+    text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
+}
+
+/// Parses an RFC 3339 time, such as `2030-01-31T09:30:00Z` or `2030-01-31T10:30:00+01:00`, or a duration with units and
+/// `ago`. A time without an offset is refused, since it would be read in the wrong zone.
+pub fn parse_time(text: &str) -> Option<SystemTime> {
+    if let Some(duration) = text.trim().strip_suffix("ago").map(str::trim) {
+        let duration = parse_duration(duration).filter(|_| duration.parse::<f64>().is_err())?;
+        return SystemTime::now().checked_sub(duration);
+    }
+    let text = text.trim().replacen(' ', "T", 1).to_ascii_uppercase();
+    if text.ends_with('Z') {
+        return humantime::parse_rfc3339(&text).ok();
+    }
+    let (local, offset) = text.split_at_checked(text.len().checked_sub("+00:00".len())?)?;
+    let (sign, offset) = offset.split_at_checked(1)?;
+    let offset = humantime::parse_rfc3339(&format!("1970-01-01T{offset}:00Z")).ok()?;
+    let offset = offset.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?;
+    match sign {
+        "+" => local.checked_sub(offset),
+        "-" => local.checked_add(offset),
+        _ => None,
     }
 }
 
@@ -102,6 +149,29 @@ mod tests {
         }
         for text in ["", "-1", "nan", "inf", "5 parsecs", "s"] {
             assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_capital_m_is_taken_for_a_mistake() {
+        assert!(has_month_symbol("10M") && has_month_symbol("1h 30M"));
+        assert!(!["10m", "10months", "5ms", "10"].into_iter().any(has_month_symbol));
+    }
+
+    #[test]
+    fn a_time_has_an_offset_or_is_relative() {
+        let expected = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(86_400 + 9 * 3600));
+        for text in [
+            "1970-01-02T09:00:00Z",
+            "1970-01-02 09:00:00.000z",
+            "1970-01-02T10:30:00+01:30",
+            "1970-01-02 04:00:00-05:00",
+        ] {
+            assert_eq!(parse_time(text), expected, "{text}");
+        }
+        assert!(parse_time("10m ago").unwrap().elapsed().unwrap() >= Duration::from_secs(600));
+        for text in ["", "1970-01-02T09:00:00", "1970-01-02", "10 ago", "10m", "é1:00:00"] {
+            assert_eq!(parse_time(text), None, "{text}");
         }
     }
 

@@ -271,6 +271,31 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         apply: Apply::Integer(|s, v| v.try_into().map(|v| s.node.backup.keep = v)),
     },
     Setting {
+        name: "archive",
+        value_name: "URL",
+        help: "Bucket (s3://, gs:// or az://) or directory to which the data is copied, and from \
+               which ephemeral nodes recover it; needs a cluster name",
+        default: "none",
+        scope: SettingScope::Node,
+        apply: Apply::Path(|s, v| s.node.archive.location = Some(v)),
+    },
+    Setting {
+        name: "archive_interval",
+        value_name: "DURATION",
+        help: "Seconds between two copies of the changed keys to the archive",
+        default: "10",
+        scope: SettingScope::Node,
+        apply: Apply::Seconds(|s, v| s.node.archive.interval = v),
+    },
+    Setting {
+        name: "archive_retention",
+        value_name: "DURATION",
+        help: "Seconds for which the archive keeps earlier states",
+        default: "86400",
+        scope: SettingScope::Node,
+        apply: Apply::Seconds(|s, v| s.node.archive.retention = v),
+    },
+    Setting {
         name: "timeout",
         value_name: "DURATION",
         help: "Timeout in seconds for connecting, and the default timeout of each call",

@@ -10,6 +10,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::archive::Staged;
 use crate::backup::{
     BackupInfo, BackupOptions, Block, Destination, Header, OnProgress, Totals, Writer,
 };
@@ -51,11 +52,47 @@ impl Client {
         options: BackupOptions,
         timeout: Duration,
     ) -> Result<BackupInfo> {
-        self.backup_as(Owner::default(), destination, options, timeout).await
+        let staged = match &destination {
+            Destination::File(path) => Box::pin(Staged::at(path)).await?,
+            Destination::Stream(_) => None,
+        };
+        let Some(staged) = staged else {
+            return self.backup_as(Owner::default(), destination, options, timeout).await;
+        };
+        let info = self
+            .write_backup(
+                Owner::default(),
+                Destination::Stream(Box::new(staged.file()?)),
+                options,
+                timeout,
+            )
+            .await?;
+        Box::pin(staged.upload(&info.cluster)).await?;
+        Ok(self.record_backup(info, timeout).await)
     }
 
     /// As [`backup`](Client::backup), with an owner's permissions for the destination.
     pub(crate) async fn backup_as(
+        &self,
+        owner: Owner,
+        destination: Destination,
+        options: BackupOptions,
+        timeout: Duration,
+    ) -> Result<BackupInfo> {
+        let info = self.write_backup(owner, destination, options, timeout).await?;
+        Ok(self.record_backup(info, timeout).await)
+    }
+
+    /// The backup is good even if the cluster cannot record it, as below feature level 10.
+    async fn record_backup(&self, info: BackupInfo, timeout: Duration) -> BackupInfo {
+        let done = message::operate::Action::BackupDone(info.created_ms);
+        if let Err(error) = self.operate(done, timeout.min(RENEWAL_INTERVAL)).await {
+            tracing::debug!(%error, "cannot record the time of the backup");
+        }
+        info
+    }
+
+    async fn write_backup(
         &self,
         owner: Owner,
         destination: Destination,
@@ -73,21 +110,12 @@ impl Client {
         };
         // The thread then removes an incomplete file.
         drop(output);
-        match writing.await.map_err(|error| {
-            Error::internal("writing the backup was interrupted").because(error)
-        })?? {
-            Some(info) => {
-                // The backup is good even if the cluster cannot record it, as below feature level 10.
-                let done = message::operate::Action::BackupDone(info.created_ms);
-                if let Err(error) = self.operate(done, timeout.min(RENEWAL_INTERVAL)).await {
-                    tracing::debug!(%error, "cannot record the time of the backup");
-                }
-                Ok(info)
-            }
-            None => {
-                Err(copied.err().unwrap_or_else(|| Error::internal("the backup ended prematurely")))
-            }
-        }
+        let interrupted =
+            |error| Error::internal("writing the backup was interrupted").because(error);
+        let written = writing.await.map_err(interrupted)??;
+        written.ok_or_else(|| {
+            copied.err().unwrap_or_else(|| Error::internal("the backup ended prematurely"))
+        })
     }
 
     async fn copy_with_restarts(

@@ -4,7 +4,7 @@
 //! The backup's key group rules are declared before the keys are put, because a rule needs an empty prefix.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -12,6 +12,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use super::restore::{Verified, cancelled, joined, verify};
+use crate::archive;
 use crate::backup::{OnProgress, Record};
 use crate::client::misuse::{Misuse, off_runtime};
 use crate::client::operations::Client;
@@ -38,6 +39,8 @@ pub struct PrefixRestoreOptions {
     pub overwrite: bool,
     /// Whether to count only, and write nothing.
     pub dry_run: bool,
+    /// For an archive: restore from its last state before this time. Default: its latest.
+    pub at: Option<SystemTime>,
     /// The timeout of each request. Default: the client's.
     pub timeout: Option<Duration>,
     /// Called after each block. Default: none.
@@ -96,7 +99,8 @@ impl Client {
         // The thread stops when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(1);
         let (sender, report) = (chunks.clone(), progress.clone());
-        let verifying = spawn_long(move || verify(&path, &sender, report)).await?;
+        let copy = Box::pin(archive::download(&path, options.at)).await?;
+        let verifying = spawn_long(move || verify(&path, copy, &sender, report)).await?;
         let verified = joined(verifying.await)?;
         let mut enclosing = None;
         for rule in verified.header.rules.all() {

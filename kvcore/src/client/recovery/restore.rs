@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
+use crate::archive;
 use crate::backup::{
     BackupInfo, Header, OnProgress, Progress, Reader, Record, RestoreOptions, open_file,
 };
@@ -83,8 +84,9 @@ impl Client {
         // The threads stop when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(CONCURRENCY);
         let (sender, thread_options) = (chunks.clone(), options.clone());
+        let copy = Box::pin(archive::download(&path, options.at)).await?;
         let verifying = spawn_long(move || {
-            let verified = verify(&path, &sender, thread_options.progress.clone())?;
+            let verified = verify(&path, copy, &sender, thread_options.progress.clone())?;
             Ok((verified.header.restored_access(&thread_options), verified))
         })
         .await?;
@@ -187,18 +189,22 @@ pub(super) fn cancelled() -> Error {
     Error::new(Kind::Cancelled, "the restore was cancelled")
 }
 
-/// The first pass over the file. Blocks.
+/// The first pass over the file, or over the `copy` that was downloaded from there. Blocks.
 pub(super) fn verify<T>(
     path: &Path,
+    copy: Option<File>,
     chunks: &mpsc::Sender<T>,
     progress: Option<OnProgress>,
 ) -> Result<Verified> {
-    if as_process(|| path.metadata()).is_ok_and(|found| !found.is_file()) {
+    if copy.is_none() && as_process(|| path.metadata()).is_ok_and(|found| !found.is_file()) {
         let message =
             "a restore into a running cluster reads the backup twice, so it needs a regular file";
         return Err(Error::invalid_argument(message).with("file", path.display()));
     }
-    let (file, size) = as_process(|| open_file(path))?;
+    let (file, size) = match copy {
+        Some(file) => file.metadata().map(|found| (file, found.len()))?,
+        None => as_process(|| open_file(path))?,
+    };
     let reader = Reader::new(Box::new(file.try_clone()?), size)?;
     let header = reader.header().clone();
     let (info, id) = reader.read_all(&mut |_, read| {

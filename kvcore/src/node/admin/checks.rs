@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::availability::under_replicated;
 use super::links::Links;
-use super::{risks, stop_check};
+use super::{copies, risks, stop_check};
 use crate::metadata::State;
 use crate::node::context::{ClusterView, Core, Disk, Reports};
 use crate::node::health::report;
@@ -22,7 +22,7 @@ use crate::node::planner::{admission, metadata_voters};
 use crate::raft::Group;
 use crate::rpc::convert;
 use crate::rpc::message::{self, Pong};
-use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
+use crate::types::{Error, Kind, NodeId, ReplicaId, Result};
 
 /// A check with less time left is not forwarded. Each hop halves the timeout, which bounds forwarding loops.
 const MIN_FORWARD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -46,12 +46,15 @@ pub struct HealthReport {
     pub clock_skew_ms: Option<u64>,
     /// The age of the last complete backup; `None` if none is recorded, which needs feature level 10.
     pub backup_age_ms: Option<u64>,
+    /// The archive has every write that was acknowledged this long ago; `None` without an archive, or while that is unknown.
+    pub archive_lag_ms: Option<u64>,
 }
 
 impl From<message::Checked> for HealthReport {
     fn from(checked: message::Checked) -> HealthReport {
-        let message::Checked { problems, warnings, clock_skew_ms, backup_age_ms } = checked;
-        HealthReport { problems, warnings, clock_skew_ms, backup_age_ms }
+        let message::Checked { problems, warnings, clock_skew_ms, backup_age_ms, archive_lag_ms } =
+            checked;
+        HealthReport { problems, warnings, clock_skew_ms, backup_age_ms, archive_lag_ms }
     }
 }
 
@@ -78,6 +81,7 @@ fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> mess
         warnings,
         clock_skew_ms: Some(convert::millis(skew)),
         backup_age_ms,
+        archive_lag_ms: None,
     }
 }
 
@@ -186,13 +190,8 @@ pub(crate) async fn check(
     if pongs.values().any(|pong| pong.sees_other_cluster) {
         problems.push("a name in join also leads to another cluster; stop the nodes of one, or correct the name".into());
     }
-    if pongs.values().any(|pong| pong.backs_up) {
-        let allowed = level::require(state.level, level::DEPLOYS, "backup_dir");
-        problems.extend(allowed.err().map(|error| error.to_string()));
-        if let Some(cause) = &state.backup.failure {
-            problems.push(format!("the last scheduled backup failed {cause}"));
-        }
-    }
+    let copies = copies::check(&state, &pongs);
+    problems.extend(copies.problems);
     if !metadata_voters::expected(&state, &voting, &cluster.routable()).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
     }
@@ -207,7 +206,11 @@ pub(crate) async fn check(
     ));
     let mut warnings = risks::warnings(&state, &voting, &pongs);
     warnings.extend(cluster.blocked().into_iter().filter(|it| it.lasting).map(|it| it.reason));
-    Ok(with_warnings(core, problems, warnings))
+    warnings.extend(copies.warnings);
+    Ok(message::Checked {
+        archive_lag_ms: copies.archive_lag_ms,
+        ..with_warnings(core, problems, warnings)
+    })
 }
 
 /// Collects reports from the reachable members and this node. With `test`, each first probes its links and disk.

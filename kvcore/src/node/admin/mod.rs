@@ -11,7 +11,8 @@
 pub(super) mod access;
 pub(super) mod availability;
 pub(super) mod checks;
-pub(super) mod links;
+pub(super) mod copies;
+mod links;
 pub(super) mod ring_status;
 pub(super) mod risks;
 pub(super) mod scaling;

@@ -15,6 +15,7 @@ use crate::node::planner::quorum::is_quorum;
 use crate::node::planner::reasons::list;
 use crate::placement::Replica;
 use crate::rpc::message::Risks;
+use crate::types::config::is_url;
 use crate::types::{NodeId, PartitionId, ReplicaId, level};
 
 const DAY: i64 = 86_400;
@@ -40,6 +41,14 @@ pub(crate) fn local_risks(core: &Core) -> Risks {
         metadata_corrupt: core.disk.has_corrupt_metadata(),
         restarted_tasks: core.cluster.pool.restarts().recent(),
         failing_tasks: core.cluster.pool.restarts().failing(),
+        backup_dir_is_url: core.options.backup.dir.as_deref().is_some_and(is_url),
+        unrestored_backup: core
+            .cluster
+            .process
+            .unrestored_backup
+            .lock()
+            .clone()
+            .unwrap_or_default(),
     }
 }
 

@@ -8,6 +8,7 @@
 //!
 //! [`Core`] owns them all. No part refers back to it.
 
+mod archive_state;
 mod cluster_view;
 mod departure;
 mod disk;
@@ -21,6 +22,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub(super) use self::archive_state::ArchiveState;
 pub(super) use self::cluster_view::{ClusterView, Reports};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::archive_state::ArchiveState;
 use crate::rpc::message;
 use crate::types::config::NodeOptions;
 
@@ -32,6 +33,11 @@ pub(crate) struct ProcessState {
     drain_rate: AtomicU64,
     /// It has a directory for scheduled backups.
     pub(crate) backs_up: bool,
+    /// The backups that a last member takes before it stops.
+    pub(crate) final_backups: Requests,
+    /// The file there with the data of an earlier cluster, without which this one has started.
+    pub(crate) unrestored_backup: Mutex<Option<String>>,
+    pub(crate) archive: Option<ArchiveState>,
     pub(crate) leader_zone: String,
     /// A name in `join` also resolves to a node of another cluster.
     pub(crate) sees_other_cluster: AtomicBool,
@@ -39,6 +45,23 @@ pub(crate) struct ProcessState {
     pub(crate) blocked: Mutex<Vec<message::Blocked>>,
     /// The recorded time of the last backup, and since when this node has known it.
     pub(super) backup_seen: Mutex<Option<(u64, Instant)>>,
+}
+
+/// Counts the requests to another task. Work that begins after a request fulfils it.
+#[derive(Default)]
+pub(crate) struct Requests {
+    pub(crate) asked: AtomicU64,
+    pub(crate) done: AtomicU64,
+}
+
+impl Requests {
+    pub(crate) fn ask(&self) {
+        self.asked.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_outstanding(&self) -> bool {
+        self.done.load(Ordering::SeqCst) < self.asked.load(Ordering::SeqCst)
+    }
 }
 
 impl ProcessState {
@@ -57,6 +80,9 @@ impl ProcessState {
             backup_seen: Mutex::default(),
             leader_zone: options.leader_zone.clone().unwrap_or_default(),
             backs_up: options.backup.dir.is_some(),
+            final_backups: Requests::default(),
+            unrestored_backup: Mutex::default(),
+            archive: ArchiveState::new(options),
         }
     }
 

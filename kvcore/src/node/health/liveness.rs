@@ -119,6 +119,7 @@ async fn ping_peers(
             }
             cluster.pool.time().learn_from_member(node, &pong, sent.elapsed());
             cluster.pool.incarnations().set_rejection(node, None);
+            cluster.process.archive.iter().for_each(|it| it.learn(sent, pong.archive.as_ref()));
             if pong.removed {
                 departed.send_replace(Some(Departure::Removed));
             }

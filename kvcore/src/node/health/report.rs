@@ -49,6 +49,7 @@ pub(crate) fn local_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> P
         cpu: Some(*host.cpu.lock()),
         leader_zone: process.leader_zone.clone(),
         backs_up: process.backs_up,
+        archive: process.archive.as_ref().map(|it| it.status()),
         sees_other_cluster: process.sees_other_cluster.load(Ordering::Relaxed),
         ..Pong::default()
     }

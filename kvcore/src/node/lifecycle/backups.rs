@@ -9,13 +9,15 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::running::local_caller;
-use crate::backup::{BackupOptions, rotation};
+use super::waiting::warn_of_risk;
+use crate::backup::{BackupOptions, predecessor, rotation};
 use crate::client::{Client, RoutingMode};
 use crate::metadata::{BackupAttempt, Change};
 use crate::node::context::{ClusterView, Core};
 use crate::node::service::dispatch::Handlers;
 use crate::raft::blocking;
 use crate::rpc::{Monitored, Peer, message};
+use crate::types::config::is_url;
 use crate::types::os::Owner;
 use crate::types::{Error, Kind, Result, level};
 
@@ -36,9 +38,45 @@ const FAILURE_CHARS: usize = 500;
 
 /// Runs until it is dropped, if the node has a backup directory.
 pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
+    let Some(dir) = &core.options.backup.dir else { return };
+    if is_url(dir) {
+        warn_of_risk(predecessor::URL_WARNING.into()).await;
+    }
+    tokio::join!(warn_of_earlier_cluster(&core, dir), take_when_due(&core, &handlers, dir));
+}
+
+/// Keeps `health` up to date on the backups beside which the cluster has started empty. Returns once there are none.
+async fn warn_of_earlier_cluster(core: &Core, dir: &Path) {
+    let (cluster, process) = (core.cluster.id, &core.cluster.process);
+    loop {
+        let (mut path, replica) = (dir.to_owned(), core.host.replicas().pop());
+        let restored =
+            blocking(move || replica.map_or(Ok(None), |it| it.restored())).await.ok().flatten();
+        let search = blocking(move || {
+            Ok(Owner::of(&mut path)?.run(|| {
+                let (name, floor) = predecessor::marked(&path, cluster)?;
+                let is_restored = restored.is_some_and(|id| id != floor);
+                if is_restored {
+                    predecessor::unmark(&path, cluster);
+                }
+                (!is_restored).then_some(name)
+            }))
+        });
+        let name = search.await.ok().flatten();
+        let earlier = std::mem::replace(&mut *process.unrestored_backup.lock(), name.clone());
+        match (name, earlier) {
+            (None, _) => return,
+            (Some(name), None) => warn_of_risk(predecessor::warning(dir, &name, cluster)).await,
+            _ => {}
+        }
+        tokio::time::sleep(4 * PERIOD).await;
+    }
+}
+
+async fn take_when_due(core: &Core, handlers: &Arc<Handlers>, dir: &Path) {
     let (cluster, schedule) = (&core.cluster, &core.options.backup);
-    let Some(dir) = &schedule.dir else { return };
-    let peer = Peer::local(handlers.clone(), local_caller(&core));
+    let (requests, mut warned) = (&cluster.process.final_backups, None);
+    let peer = Peer::local(handlers.clone(), local_caller(core));
     let client =
         Client::new(RoutingMode::Here(peer), core.options.limits.clone(), core.env.clone());
     let (mut due_since, mut seen) = (Instant::now(), 0);
@@ -54,20 +92,34 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
             && (state.is_active(node) || last.running && last.node == node)
             && !cluster.process.closing.load(Ordering::Relaxed);
         let newer = std::mem::replace(&mut seen, last.number) != last.number;
-        if !eligible || newer || !is_due(cluster, last, schedule.interval).await {
+        let (asked, is_final) = (requests.asked.load(Ordering::SeqCst), requests.is_outstanding());
+        if !is_final && (!eligible || newer || !is_due(cluster, last, schedule.interval).await) {
             due_since = Instant::now();
             continue;
         }
         // The same member continues while it succeeds, so that a directory that is not shared has consecutive backups.
         let preferred =
             last.number == 0 || !last.running && (last.node == node) == last.failure.is_none();
-        if !preferred && due_since.elapsed() < YIELD {
+        if !is_final && !preferred && due_since.elapsed() < YIELD {
             continue;
         }
         let (number, began_ms) = (last.number + 1, cluster.pool.time().now_ms());
         let claim = Change::BeginBackup { number, node, began_ms };
         if cluster.propose(&claim, PROPOSE_TIMEOUT).await.is_ok() {
-            report(cluster, number, take(&core, &client, dir, number).await).await;
+            let failure = take(core, &client, dir, number).await.err();
+            match &failure {
+                Some(error) if warned.is_none_or(|at: Instant| at.elapsed() >= RETRY) => {
+                    warned = Some(Instant::now());
+                    warn_of_risk(format!(
+                        "the scheduled backup failed; older backups are kept: {error}"
+                    ))
+                    .await;
+                }
+                Some(_) => {}
+                None => warned = None,
+            }
+            report(cluster, number, failure).await;
+            requests.done.store(asked, Ordering::SeqCst);
         }
     }
 }
@@ -118,9 +170,8 @@ async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<(
 }
 
 /// Records the result. If that keeps failing, another member repeats the backup.
-async fn report(cluster: &ClusterView, number: u64, result: Result<()>) {
-    let failure = result.err().map(|error| {
-        tracing::error!(%error, "the scheduled backup failed; older backups are kept");
+async fn report(cluster: &ClusterView, number: u64, failure: Option<Error>) {
+    let failure = failure.map(|error| {
         format!("at {}: {error}", cluster.address).chars().take(FAILURE_CHARS).collect()
     });
     let change = Change::EndBackup { number, failure };

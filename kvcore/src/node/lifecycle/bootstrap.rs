@@ -21,6 +21,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use tokio::time::Instant;
 
+use super::archive::Recovery;
 use super::discovery::{Contact, Discovery};
 use super::other_services;
 use super::waiting::Waiting;
@@ -52,11 +53,16 @@ pub(crate) struct Joiner<'a> {
 }
 
 impl Joiner<'_> {
-    /// Joins a cluster, or decides to bootstrap one.
+    /// Joins a cluster, or decides to bootstrap one. With an archive that needs its claim, and the time for a recovery, here or
+    /// on another node, extends the deadline.
     ///
     /// # Errors
     /// `Unavailable` if no member responded in time, or the error with which the cluster rejected the node.
-    pub(crate) async fn join_or_bootstrap(&self, deadline: Instant) -> Result<ClusterMembership> {
+    pub(super) async fn join_or_bootstrap(
+        &self,
+        deadline: &mut Instant,
+        mut recovery: Option<&mut Recovery>,
+    ) -> Result<ClusterMembership> {
         let config = self.config;
         self.pool.set_discovered(&self.nodes(&[]), Vec::new());
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
@@ -79,7 +85,19 @@ impl Joiner<'_> {
             let rival = flags.map(|other| other.node).min();
             let flagged = std::mem::take(&mut flag);
             let tried = cluster_seen;
-            cluster_seen |= !members.is_empty();
+            // The archive tells whether a cluster that no longer answers has ended.
+            cluster_seen =
+                !members.is_empty() || cluster_seen && !(recovery.is_some() && config.ephemeral);
+            let unclaimable = match recovery.as_mut().filter(|_| !cluster_seen) {
+                Some(recovery) => {
+                    if config.join.is_empty() && turn == self.node.0.wrapping_add(1) {
+                        self.waiting.set("the archive to answer");
+                    }
+                    recovery.observe().await.err()
+                }
+                None => None,
+            };
+            let (mut restart_timeout, mut awaits_archive) = (false, false);
             // Whether a refusal may come from a stale record or a reused address, so that waiting can help.
             let mut may_pass = false;
             let blocker = if let Some(error) = obstacle.filter(|_| members.is_empty()) {
@@ -93,26 +111,60 @@ impl Joiner<'_> {
                     Ok(membership) => return Ok(membership),
                     Err(error) => error,
                 }
-            } else if let Err(error) = self.check_bootstrap(&contacts) {
+            } else if let Some(error) =
+                unclaimable.as_ref().filter(|it| config.ephemeral && is_permanent(it.kind()))
+            {
+                // The peers of a node on a persistent disk may yet return with the data.
+                error.duplicate()
+            } else if let Err(error) =
+                self.check_bootstrap(&contacts).and_then(|()| self.check_listed(&contacts))
+            {
                 may_pass = error.kind().is_denial()
                     && config.cluster_name.is_some()
                     && contacts.iter().any(|it| it.shares_name);
                 error
             } else if flagged && rival.is_none() {
-                return Ok(ClusterMembership {
-                    cluster: ClusterId(self.env.next_u128().max(1)),
-                    metadata: Metadata::FOUNDER,
-                    level: config.feature_level.unwrap_or(level::SUPPORTED),
-                    bootstrap: Some(config.new_cluster()?),
-                });
+                let claimed = match (recovery.as_mut(), unclaimable) {
+                    (_, Some(error)) => Err(error),
+                    (Some(recovery), None) => Box::pin(recovery.claim(self.waiting)).await,
+                    (None, None) => Ok(ClusterId(self.env.next_u128().max(1))),
+                };
+                match claimed {
+                    Ok(cluster) => {
+                        let level = config.feature_level.unwrap_or(level::SUPPORTED);
+                        let bootstrap = Some(config.new_cluster()?);
+                        return Ok(ClusterMembership {
+                            cluster,
+                            metadata: Metadata::FOUNDER,
+                            level,
+                            bootstrap,
+                        });
+                    }
+                    Err(error) => {
+                        (flag, awaits_archive) = (true, true);
+                        error
+                    }
+                }
             } else {
+                restart_timeout = recovery.is_some() && rival.is_some();
                 flag = rival.is_none_or(|rival| self.node < rival);
                 Error::new(Kind::Unavailable, "another node is creating the cluster")
             };
             if is_permanent(blocker.kind()) && !may_pass {
                 return Err(blocker);
             }
-            if Instant::now() + PAUSE >= deadline {
+            if restart_timeout {
+                *deadline = (*deadline).max(Instant::now() + config.start_timeout);
+            }
+            if Instant::now() + PAUSE
+                >= recovery.as_ref().map_or(*deadline, |it| it.extended(*deadline))
+            {
+                if awaits_archive {
+                    let error = Error::new(Kind::Unavailable, "timed out waiting for the archive");
+                    return Err(error
+                        .with("start_timeout_ms", config.start_timeout.as_millis())
+                        .because(blocker));
+                }
                 let kind = if may_pass { blocker.kind() } else { Kind::Unavailable };
                 let message = "timed out joining a cluster; check the join addresses and that those nodes are running";
                 return Err(Error::new(kind, message)
@@ -120,7 +172,8 @@ impl Joiner<'_> {
                     .with("start_timeout_ms", config.start_timeout.as_millis())
                     .because(blocker));
             }
-            self.waiting.set(format_args!("other nodes: {blocker}"));
+            let awaited = if awaits_archive { "the archive" } else { "other nodes" };
+            self.waiting.set(format_args!("{awaited}: {blocker}"));
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -236,6 +289,25 @@ impl Joiner<'_> {
                 "no node belongs to a cluster yet; set bootstrap_expect to create one",
             )),
         }
+    }
+
+    /// Only the instances of the service itself may recover its data. This fails at the first bootstrap, not in a disaster.
+    fn check_listed(&self, contacts: &[Contact]) -> Result<()> {
+        let join = &self.config.join;
+        if !self.config.recovers()
+            || join.is_empty()
+            || responses(contacts).any(|it| it.node == self.node)
+        {
+            return Ok(());
+        }
+        let kind = if join.iter().any(|it| is_dns_name(it)) {
+            Kind::Unavailable
+        } else {
+            Kind::InvalidArgument
+        };
+        let message =
+            "with an archive, join must also lead to the node itself; list every instance";
+        Err(Error::new(kind, message).with("address", self.address))
     }
 
     /// Tries to join through each member in turn. If it has `tried` before, that failure remains the reason for waiting.

@@ -61,6 +61,13 @@ impl<'a> Discovery<'a> {
         }
     }
 
+    /// Leaves out the peers from before a rejoin, which may be gone for good.
+    pub(super) fn of_join(pool: &'a Pool, options: &'a NodeOptions) -> Discovery<'a> {
+        let mut discovery = Discovery::new(pool, options);
+        discovery.entries.retain(|entry, _| options.join.iter().any(|it| it == entry));
+        discovery
+    }
+
     /// Probes all addresses at once.
     pub(super) async fn probe(&mut self) -> Vec<Contact> {
         self.search(None).await
@@ -235,6 +242,7 @@ mod tests {
                 unanswered: Vec::new(),
                 cluster_name: Some("shop".into()),
                 cluster_size: None,
+                is_empty: false,
                 cluster: (id > 0).then_some(ClusterId(id)),
             }));
             is_conclusive(found.iter(), name, expected.map(ClusterId))

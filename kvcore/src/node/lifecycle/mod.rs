@@ -1,7 +1,9 @@
 //! Start-up, bootstrap, readiness and shutdown.
 //!
-//! - `start` starts the node, `running` stops it, `tasks` starts its background tasks, and `storage` closes its storage.
+//! - `start` starts the node, whose parts `assemble` builds, and `tasks` its background tasks. `running` stops it, and
+//!   `storage` closes its storage.
 //! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds and `other_services` does not exclude.
+//! - `archive` writes the archive, and claims it for a new cluster, whose storage `initial_state` fills.
 //! - `waiting` reports what a start waits for.
 //! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
 //! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and has it drain before it stops.
@@ -11,11 +13,14 @@
 //! - `rebuild` replaces a member whose directory is rolled back or corrupt.
 //! - `removal` stops serving after removal from the cluster or a fatal failure.
 
+mod archive;
+mod assemble;
 mod backups;
 pub(super) mod bootstrap;
 mod discovery;
 pub(super) mod drain;
 pub(super) mod incarnation;
+mod initial_state;
 mod listen;
 mod other_services;
 pub(super) mod readiness;

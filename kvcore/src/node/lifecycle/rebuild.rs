@@ -144,7 +144,7 @@ impl Rebuild {
             _ => Ok(()),
         };
         let joined = match joined {
-            Ok(()) => joiner.join_or_bootstrap(deadline).await,
+            Ok(()) => joiner.join_or_bootstrap(&mut { deadline }, None).await,
             Err(error) => Err(error),
         };
         pool.close().await;

@@ -5,40 +5,35 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use futures::FutureExt;
-use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::archive::{self, Recovery};
 use super::bootstrap::{Joiner, bootstrap_cluster};
 use super::drain::{self, Drain};
 use super::incarnation;
+use super::initial_state::Founder;
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
 use super::rebuild::{Cause, Rebuild};
 use super::running::{HandlersGuard, Node, Slot};
-use super::storage::close_after_error;
+use super::storage::{close, close_after_error, release};
 use super::waiting::Waiting;
 use super::{other_services, readiness, settings, tasks};
-use crate::metadata::{Metadata, MetadataOptions};
-use crate::node::context::{ClusterView, Core, Departure, Disk, KvService, ProcessState};
-use crate::node::host::Host;
+use crate::node::context::{Core, Departure};
 use crate::node::service::coordination::sweeper;
 use crate::node::storage::Storage;
-use crate::node::storage::corruption::CorruptReplicas;
-use crate::node::storage::directory::{Directory, PEERS};
+use crate::node::storage::directory::{self, Directory, PEERS};
 use crate::node::storage::identity::{ClusterMembership, Identity};
 use crate::node::storage::network::with_recorded_settings;
 use crate::node::storage::space;
-use crate::raft::blocking;
+use crate::raft::{blocking, blocking_in_place};
 use crate::rpc::Pool;
 use crate::tasks::Restarts;
 use crate::types::config::NodeOptions;
 use crate::types::{Environment, Error, GroupId, Kind, Result};
-use crate::wal::Tag;
 
 /// The resources acquired during start-up. They are released if it fails.
 struct Startup {
@@ -54,6 +49,13 @@ struct Startup {
     config: NodeOptions,
     env: Environment,
     waiting: Waiting,
+}
+
+/// How a start continues after a failure.
+enum StartOver {
+    Rebuilt(Box<Rebuild>),
+    /// Another cluster has taken over the archive, and the node has no data of the old one.
+    AsNew,
 }
 
 /// What a start waits for while it needs no other node.
@@ -98,7 +100,7 @@ impl Node {
         waiting: &Waiting,
     ) -> Result<()> {
         let mut config = blocking(move || with_recorded_settings(config)).await?;
-        let deadline = Instant::now() + config.start_timeout;
+        let mut deadline = Instant::now() + config.start_timeout;
         let mut rebuilt = false;
         loop {
             let startup =
@@ -114,7 +116,12 @@ impl Node {
             handlers.close();
             pool.close().await;
             let (rebuild, directory) = match (start_over, member, directory) {
-                (Some(start_over), _, Some(directory)) => (start_over, directory),
+                (Some(StartOver::AsNew), ..) => {
+                    (config.former, rebuilt) = (None, false);
+                    deadline = Instant::now() + config.start_timeout;
+                    continue;
+                }
+                (Some(StartOver::Rebuilt(rebuild)), _, Some(directory)) => (*rebuild, directory),
                 (None, Some(member), Some(directory)) => (member.after(error, &config)?, directory),
                 _ => return Err(error),
             };
@@ -157,6 +164,7 @@ impl Startup {
         let directory = config.data_dir.as_deref().map(Directory::lock).transpose()?.map(Arc::new);
         let identity = match &directory {
             Some(directory) => {
+                blocking_in_place(|| directory.discard_if_obsolete(&env))?;
                 directory.check_restored().and_then(|()| Identity::load(directory.path()))?
             }
             None => None,
@@ -193,11 +201,12 @@ impl Startup {
     async fn build(
         mut self,
         slot: &mut Slot,
-        deadline: Instant,
-        start_over: &mut Option<Rebuild>,
+        mut deadline: Instant,
+        start_over: &mut Option<StartOver>,
         drain: &Arc<Drain>,
     ) -> Result<()> {
         let resumed = self.identity.membership.is_some();
+        Box::pin(self.check_not_superseded(start_over)).await?;
         let (membership, storage) = match self.identity.membership.clone() {
             Some(membership) => {
                 self.joiner().check_cluster_id(membership.cluster).await?;
@@ -210,10 +219,10 @@ impl Startup {
                     Err(error) => return Err(close_after_error(Arc::new(storage), error).await),
                 }
             }
-            None => self.first_start(deadline).await?,
+            None => Box::pin(self.first_start(&mut deadline)).await?,
         };
         let storage = Arc::new(storage);
-        let built = self.build_core(&membership, storage.clone(), resumed).await;
+        let built = self.joiner().build_core(&membership, storage.clone(), resumed).await;
         let (core, monitor) = match built {
             Ok(built) => built,
             Err(error) => return Err(close_after_error(storage, error).await),
@@ -237,9 +246,11 @@ impl Startup {
                 other_services::check_members(&core.cluster).await?;
             }
             if let Some(rejection) = incarnation::announce(&core.cluster).await {
-                *start_over = Some(Rebuild::rejected(&core.cluster, rejection)?);
+                *start_over =
+                    Some(StartOver::Rebuilt(Rebuild::rejected(&core.cluster, rejection)?.into()));
                 return Err(rejection.error());
             }
+            archive::resume(&core).await?;
             node.serve(&membership, monitor).await?;
             if core.options.ephemeral {
                 node.tasks.spawn(restarts.supervise(
@@ -261,13 +272,35 @@ impl Startup {
         let started = started.await;
         if let Some(node) = slot.node.as_ref().filter(|_| started.is_err()) {
             let Core { cluster, options, departed, .. } = &*node.core;
-            if options.ephemeral && matches!(*departed.borrow(), Some(Departure::Removed)) {
-                *start_over = Some(Rebuild::removed(cluster));
+            if cluster.process.archive.as_ref().is_some_and(|it| it.get().is_obsolete) {
+                *start_over = Some(StartOver::AsNew);
+            } else if options.ephemeral && matches!(*departed.borrow(), Some(Departure::Removed)) {
+                *start_over = Some(StartOver::Rebuilt(Rebuild::removed(cluster).into()));
             }
             // The start-up error is more useful than any error from stopping.
             drop(slot.stop().await);
         }
         started
+    }
+
+    /// Fails if another cluster has taken over the archive of the one that this node has belonged to.
+    async fn check_not_superseded(&self, start_over: &mut Option<StartOver>) -> Result<()> {
+        let own = self.identity.membership.as_ref().map(|it| it.cluster);
+        let Some(cluster) = own.or(self.config.former.as_ref().map(|it| it.0)) else {
+            return Ok(());
+        };
+        let Some(cause) = archive::superseded(&self.config, cluster).await else { return Ok(()) };
+        if let Some(locked) = self.directory.clone() {
+            let storage = Arc::new(self.open().await?);
+            let holds_data = storage.tags().iter().any(|tag| tag.group != GroupId::Metadata);
+            close(storage.clone()).await.and(release(storage).await)?;
+            if holds_data || !self.config.ephemeral {
+                return Err(cause.with("data_dir", locked.path().display()));
+            }
+            blocking(move || directory::mark_obsolete(locked.path())).await?;
+        }
+        *start_over = self.config.ephemeral.then_some(StartOver::AsNew);
+        Err(cause)
     }
 
     /// The parameters for a rebuild, if the directory belongs to a member.
@@ -324,12 +357,21 @@ impl Startup {
     }
 
     /// Joins or creates a cluster, and persists the membership before it is used.
-    async fn first_start(&mut self, deadline: Instant) -> Result<(ClusterMembership, Storage)> {
+    async fn first_start(
+        &mut self,
+        deadline: &mut Instant,
+    ) -> Result<(ClusterMembership, Storage)> {
         self.check_not_joining()?;
         // Open storage first: a node that cannot store data must not become a member, and a directory with a
         // membership but no storage is treated as having lost its data.
         let storage = self.open().await?;
-        match self.acquire_membership(&storage, deadline).await {
+        let options = self.config.clone();
+        let acquired = tokio::select! {
+            biased;
+            acquired = self.acquire_membership(&storage, deadline) => acquired,
+            never = archive::show_progress(&options, storage.directory()) => match never {},
+        };
+        match acquired {
             Ok(membership) => Ok((membership, storage)),
             Err(error) => Err(close_after_error(Arc::new(storage), error).await),
         }
@@ -342,7 +384,7 @@ impl Startup {
             Some(directory)
                 if self.identity_loaded
                     && config.join.is_empty() && config.former.is_none()
-                    && !config.bootstrap
+                    && !config.bootstrap && !config.recovers()
                     && config.bootstrap_expect.is_none() =>
             {
                 Err(Error::invalid_argument("the data directory was used to join a cluster; give it addresses to join, or delete it to bootstrap a new cluster",
@@ -356,7 +398,7 @@ impl Startup {
     async fn acquire_membership(
         &mut self,
         storage: &Storage,
-        deadline: Instant,
+        deadline: &mut Instant,
     ) -> Result<ClusterMembership> {
         if !self.identity_loaded && !storage.is_empty()? {
             return Err(Error::new(
@@ -368,104 +410,27 @@ impl Startup {
         if let Some(directory) = self.directory.as_ref().filter(|_| !self.config.join.is_empty()) {
             self.identity.save(directory.path())?;
         }
-        let membership = self.joiner().join_or_bootstrap(deadline).await?;
+        let mut recovery = Recovery::new(&self.config, storage.directory(), &self.env);
+        let mut membership = self.joiner().join_or_bootstrap(deadline, recovery.as_mut()).await?;
+        if membership.bootstrap.is_some() {
+            let founder = Founder {
+                node: self.identity.node,
+                storage,
+                options: &self.config,
+                env: &self.env,
+            };
+            founder.prepare(&mut membership, recovery.and_then(Recovery::into_claimed)).await?;
+        }
+        if self.config.archive.location.is_some() {
+            *deadline = (*deadline).max(Instant::now() + self.config.start_timeout);
+        }
         self.record_tls().await?;
         self.identity.membership = Some(membership.clone());
         if let Some(directory) = &self.directory {
             self.identity.save(directory.path())?;
+            directory::unmark_obsolete(directory.path())?;
         }
         self.pool.set_cluster(membership.cluster);
         Ok(membership)
-    }
-
-    async fn metadata(
-        &self,
-        membership: &ClusterMembership,
-        storage: &Storage,
-    ) -> Result<Metadata> {
-        let tag = Tag { group: GroupId::Metadata, replica: membership.metadata };
-        Metadata::start(MetadataOptions {
-            replica: membership.metadata,
-            log: storage.log(tag)?,
-            engine: storage.engine(),
-            pool: self.pool.clone(),
-            staging: storage.staging(),
-            timers: self.config.timers.clone(),
-        })
-        .await
-    }
-
-    /// Starts the metadata replica.
-    async fn build_core(
-        &self,
-        membership: &ClusterMembership,
-        storage: Arc<Storage>,
-        resumed: bool,
-    ) -> Result<(Arc<Core>, space::SpaceMonitor)> {
-        let node = self.identity.node;
-        let corruption = Arc::new(CorruptReplicas::load(storage.directory())?);
-        // On a full disk, this releases the reserve before anything needs the space.
-        let (monitor, space) = space::SpaceMonitor::new(&storage)?;
-        let metadata = match self.metadata(membership, &storage).await {
-            // Storage failed right after opening, for example because compaction hit a corrupt file.
-            Err(error) if storage.failure().is_some() => {
-                tracing::error!(%error, "disk failure; reopening storage");
-                storage.recover(&corruption).await?;
-                self.metadata(membership, &storage).await?
-            }
-            started => started?,
-        };
-        let host = Host::new(
-            node,
-            self.config.config.clone(),
-            self.pool.clone(),
-            storage.clone(),
-            self.env.clone(),
-            corruption,
-            metadata.clone(),
-        )?;
-        let cluster = Arc::new(ClusterView {
-            id: membership.cluster,
-            node,
-            address: self.address.clone(),
-            timers: self.config.timers.clone(),
-            pool: self.pool.clone(),
-            metadata,
-            confirmer: host.confirmer.clone(),
-            process: ProcessState::new(&self.config, !resumed),
-            peer_health: Mutex::default(),
-            clock_skew: Mutex::default(),
-            leader_backoff: Mutex::default(),
-            round_trips: Mutex::default(),
-            policy_confirmed: Mutex::default(),
-        });
-        let (stalled, corrupt_metadata) = (AtomicBool::new(false), AtomicBool::new(false));
-        let disk = Arc::new(Disk { storage, space, stalled, corrupt_metadata });
-        let (options, host) = (Arc::new(self.config.clone()), Arc::new(host));
-        let core = Arc::new(Core {
-            service: KvService {
-                options: options.clone(),
-                cluster: cluster.clone(),
-                host: host.clone(),
-                disk: disk.clone(),
-                outbox: Default::default(),
-                leases_expired: Default::default(),
-                env: self.env.clone(),
-            },
-            options,
-            cluster,
-            host,
-            disk,
-            departed: watch::Sender::new(None),
-            poll_rate: Default::default(),
-            backups: Default::default(),
-            quotas: Default::default(),
-            sampler: Default::default(),
-            compaction: Default::default(),
-            inspecting: Default::default(),
-            counters: Default::default(),
-            env: self.env.clone(),
-        });
-        Ok((core, monitor))
     }
 }

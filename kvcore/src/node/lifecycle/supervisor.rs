@@ -186,15 +186,16 @@ impl Rejoin {
             }
             let departure = ended.borrow().clone();
             // Below that level only an operator removes a member.
+            let obsolete = cluster.process.archive.as_ref().is_some_and(|it| it.get().is_obsolete);
             if requested
-                || cluster.state().level < level::DEPLOYS
+                || cluster.state().level < level::DEPLOYS && !obsolete
                 || !matches!(departure, Some(Departure::Removed))
             {
                 departed.send_replace(departure);
                 return;
             }
             let mut options = NodeOptions::clone(&node.core.options);
-            options.former = Some((cluster.id, rebuild::peers(cluster)));
+            options.former = (!obsolete).then(|| (cluster.id, rebuild::peers(cluster)));
             options.listen = node.listen.to_string();
             options.http_listen = node.http.map(|address| address.to_string());
             *next = Some((options, node.core.env.clone()));

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::{backups, discovery, incarnation, removal, settings};
+use super::{archive, backups, discovery, incarnation, removal, settings};
 use crate::node::admin::access;
 use crate::node::compaction;
 use crate::node::context::Core;
@@ -68,6 +68,11 @@ pub(super) fn spawn_all(
         (core.clone(), handlers.clone()),
         |(core, handlers)| backups::run(core.clone(), handlers.clone()).boxed(),
     ));
+    if cfg!(feature = "archive") {
+        tasks.spawn(
+            restarts.supervise("archive", core.clone(), |core| archive::run(core.clone()).boxed()),
+        );
+    }
     spawn!("removal", removal::run, [cluster, departed], handlers);
     spawn!("incarnation", incarnation::run, [host, cluster, disk, departed]);
 }

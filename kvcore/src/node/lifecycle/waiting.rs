@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::tasks::spawn_blocking;
-use crate::types::os::warn_of_usage;
+use crate::types::os::{warn_of_data_at_risk, warn_of_usage};
 
 /// Just longer than a probe's timeout, so that the first report can name the addresses that are silent.
 const FIRST_REPORT: Duration = Duration::from_millis(3500);
@@ -62,6 +62,14 @@ impl Waiting {
             tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }
+}
+
+/// As [`warn`], but it also prints while logging is off.
+pub(super) async fn warn_of_risk(message: String) {
+    drop(
+        tokio::time::timeout(PRINT_TIMEOUT, spawn_blocking(move || warn_of_data_at_risk(&message)))
+            .await,
+    );
 }
 
 /// Logs a warning, or prints it on a blocking thread. Returns whether that finished in time.

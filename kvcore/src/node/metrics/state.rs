@@ -46,6 +46,12 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let skew = Gauge::new("distkv_clock_skew_seconds", help)?;
     skew.set(core.cluster.clock_skew.lock().as_secs_f64());
     registry.register(Box::new(skew))?;
+    if let Some(archive) = &core.cluster.process.archive {
+        let help = "The archive has every write that was acknowledged this long ago; infinite while that is unknown.";
+        let lag = Gauge::new("distkv_archive_lag_seconds", help)?;
+        lag.set(archive.lag().map_or(f64::INFINITY, |it| it.as_secs_f64()));
+        registry.register(Box::new(lag))?;
+    }
     let (tls, connections) =
         (core.cluster.pool.security().tls.as_ref(), core.cluster.pool.connections());
     let (expiry, ca_expiry) = tls.map(|tls| tls.expiry()).unwrap_or_default();

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::backup::{BackupInfo, Progress, Reader, RestoreOptions, Source};
+use crate::backup::{BackupInfo, Header, Progress, Reader, RestoreOptions, Source};
 use crate::engine::{Batch, Engine, Family, keys};
 use crate::metadata::{Metadata, Policy, State};
 use crate::node::storage::directory::{
@@ -18,13 +18,15 @@ use crate::node::storage::owner::prepare_owner;
 use crate::partition::Importer;
 use crate::raft::offline;
 use crate::types::config::{ClusterConfig, StorageConfig};
+use crate::types::level::FeatureLevel;
 use crate::types::os::{as_process, private_file};
 use crate::types::{ClusterId, Environment, Error, GroupId, PartitionId, Result, Revision, level};
 use crate::wal::{self, Tag, Wal};
 
 /// The new cluster's initial settings.
-struct Plan {
-    config: ClusterConfig,
+pub(in crate::node) struct Plan {
+    pub(in crate::node) config: ClusterConfig,
+    pub(in crate::node) level: FeatureLevel,
     revision: Revision,
     policy: Policy,
     auto_split: bool,
@@ -44,7 +46,7 @@ pub fn restore(
     proceed: &dyn Fn(Progress) -> Result<()>,
 ) -> Result<BackupInfo> {
     let reader = Reader::open(source)?;
-    let plan = Plan::new(&reader, options, env)?;
+    let plan = Plan::new(reader.header(), options, env)?;
     let mut dir = dir.to_owned();
     let proceed = |progress| as_process(|| proceed(progress));
     prepare_owner(&mut dir)?.run(|| restore_into(&dir, plan, reader, env, &proceed))
@@ -69,7 +71,7 @@ fn restore_into(
         return Err(Error::invalid_argument(message).with("data_dir", dir.display()));
     }
     let restore = || {
-        private_file().open(dir.join(RESTORING))?.sync_all()?;
+        private_file().truncate(true).open(dir.join(RESTORING))?.sync_all()?;
         clear(dir)?;
         let info = plan.write(reader, dir, env, proceed)?;
         fs::remove_file(dir.join(RESTORING))?;
@@ -111,8 +113,12 @@ fn clear(dir: &Path) -> Result<()> {
 }
 
 impl Plan {
-    fn new(reader: &Reader, options: &RestoreOptions, env: &Environment) -> Result<Plan> {
-        let (header, settings) = (reader.header(), &reader.header().settings);
+    pub(in crate::node) fn new(
+        header: &Header,
+        options: &RestoreOptions,
+        env: &Environment,
+    ) -> Result<Plan> {
+        let settings = &header.settings;
         let config = ClusterConfig {
             partitions: options.partitions.unwrap_or(settings.partitions),
             replication_factor: options.replication_factor.unwrap_or(settings.replication_factor),
@@ -127,7 +133,34 @@ impl Plan {
         }
         let revision = header.restored_revision(options.revision_floor, env.clock.wall_ms())?;
         let auto_partitions = header.auto_partitions && config.partitions == 1;
-        Ok(Plan { config, revision, policy, auto_split: header.auto_split, auto_partitions })
+        Ok(Plan {
+            config,
+            level: level::SUPPORTED,
+            revision,
+            policy,
+            auto_split: header.auto_split,
+            auto_partitions,
+        })
+    }
+
+    /// Writes the keys into an empty engine, and adds the cluster metadata to `batch`.
+    pub(in crate::node) fn import(
+        self,
+        engine: Arc<dyn Engine>,
+        reader: Reader,
+        batch: &mut Batch,
+        proceed: &dyn Fn(Progress) -> Result<()>,
+    ) -> Result<BackupInfo> {
+        let rules = reader.header().rules.clone();
+        let mut importer =
+            Importer::new(engine, self.config.partitions, self.revision, rules.clone())?;
+        let (info, _) = reader.read_all(&mut |records, progress| {
+            importer.import(records).and_then(|()| proceed(progress))
+        })?;
+        let mut state = State::before_bootstrap(self.policy, self.auto_split, rules);
+        (state.level, state.scale.auto_partitions) = (self.level, self.auto_partitions);
+        batch.put(Family::Meta, keys::state(GroupId::Metadata), state.encode()?);
+        Ok(info)
     }
 
     fn write(
@@ -140,30 +173,19 @@ impl Plan {
         if reader.header().tls {
             private_file().open(dir.join(TLS_REQUIRED))?;
         }
-        let engine = open_state(&dir.join(STATE))?;
-        let rules = reader.header().rules.clone();
-        let mut importer =
-            Importer::new(engine.clone(), self.config.partitions, self.revision, rules.clone())?;
-        let (info, _) = reader.read_all(&mut |records, progress| {
-            importer.import(records).and_then(|()| proceed(progress))
-        })?;
+        let (engine, mut batch) = (open_state(&dir.join(STATE))?, Batch::new());
+        let config = self.config.clone();
+        let info = self.import(engine.clone(), reader, &mut batch, proceed)?;
 
         let options =
             wal::Options { segment_bytes: StorageConfig::MIN_LOG_SEGMENT, ..Default::default() };
-        let (wal, mut batch) = (Wal::open(&dir.join(LOG), options)?, Batch::new());
-        let node = Identity::new(env).node;
-        let partitions = (0..self.config.partitions).map(PartitionId);
-        let mut tags = partitions
-            .map(|id| Tag { group: GroupId::Partition(id), replica: State::bootstrap_replica(id) })
-            .chain([Tag { group: GroupId::Metadata, replica: Metadata::FOUNDER }]);
+        let (wal, node) = (Wal::open(&dir.join(LOG), options)?, Identity::new(env).node);
         let created = wal.establish().and_then(|()| {
-            tags.try_for_each(|tag| offline::create(&wal.log(tag)?, node, &mut batch))
+            first_replicas(config.partitions)
+                .try_for_each(|tag| offline::create(&wal.log(tag)?, node, &mut batch))
         });
         created.and(wal.close())?;
-        let mut state = State::before_bootstrap(self.policy, self.auto_split, rules);
-        state.scale.auto_partitions = self.auto_partitions;
-        batch.put(Family::Meta, keys::state(GroupId::Metadata), state.encode()?);
-        importer.write(&batch)?;
+        engine.write_waiting(&batch, Importer::STALL)?;
         engine.flush()?;
         proceed(Progress {
             keys: info.keys,
@@ -176,11 +198,20 @@ impl Plan {
         let membership = ClusterMembership {
             cluster,
             metadata: Metadata::FOUNDER,
-            bootstrap: Some(self.config),
+            bootstrap: Some(config),
             level: level::SUPPORTED,
         };
         Identity { node, membership: Some(membership) }.save(dir).map(|()| info)
     }
+}
+
+/// The replicas of a new cluster's first node.
+pub(in crate::node) fn first_replicas(partitions: u16) -> impl Iterator<Item = Tag> {
+    let tag = |id| Tag { group: GroupId::Partition(id), replica: State::bootstrap_replica(id) };
+    (0..partitions)
+        .map(PartitionId)
+        .map(tag)
+        .chain([Tag { group: GroupId::Metadata, replica: Metadata::FOUNDER }])
 }
 
 /// Opens the engine without a node's write buffer, because a backup is already sorted.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::engine::{Engine, MemoryEngine, RocksEngine, ScratchEngine, View, keys};
 use crate::node::storage::corruption::CorruptReplicas;
 use crate::node::storage::directory::{Directory, LOG, SNAPSHOTS, STATE};
+use crate::node::storage::drain_file::DrainFile;
 use crate::node::storage::identity::Identity;
 use crate::raft::offline;
 use crate::raft::verify::{self, Interrupted};
@@ -14,7 +15,7 @@ use crate::types::{ClusterId, Error, GroupId, Kind, Layout, PartitionId, Result}
 use crate::wal::{self, Position, Tag};
 use crate::{metadata, partition};
 
-/// A locked data directory.
+/// A data directory, which is locked unless an ephemeral node runs on it.
 pub(super) struct Survivor {
     pub(super) path: PathBuf,
     /// `None` if its identity file is lost.
@@ -29,6 +30,7 @@ pub(super) struct Survivor {
     wal: Option<wal::Inspection>,
     interrupted: Vec<Interrupted>,
     corruption: Option<CorruptReplicas>,
+    is_running: bool,
     _lock: Option<Directory>,
 }
 
@@ -64,9 +66,17 @@ pub(super) fn tolerate<T>(
 
 impl Survivor {
     /// # Errors
-    /// `InvalidArgument` if the directory is missing, in use or not a data directory; `Unsupported`.
+    /// `InvalidArgument` if the directory is missing, in use by a node on a persistent disk, or not a data directory; `Unsupported`.
     pub(super) fn open(path: &Path, findings: &mut Vec<String>) -> Result<Survivor> {
-        let lock = Directory::lock_read_only(path)?;
+        // The directory of an ephemeral node ends with its instance, so it can be read only while that runs.
+        let is_running = DrainFile::has_running_node(path);
+        let lock = if is_running { None } else { Directory::lock_read_only(path)? };
+        if is_running {
+            findings.push(format!(
+                "a node is running on {}; if its cluster has a quorum, use `distkv backup` instead",
+                path.display()
+            ));
+        }
         lock.iter().try_for_each(Directory::check_restored)?;
         if !path.join(LOG).exists() && !path.join(STATE).exists() {
             let message =
@@ -110,6 +120,7 @@ impl Survivor {
             wal,
             interrupted,
             corruption: tolerate(CorruptReplicas::load(Some(path)), path, findings)?,
+            is_running,
             _lock: lock,
         })
     }
@@ -131,8 +142,10 @@ impl Survivor {
             }
             (_, corruption) => corruption.is_none(),
         };
-        let intact =
-            fully_replayed && !marked && self.wal.as_ref().is_some_and(|wal| wal.damage.is_empty());
+        let intact = fully_replayed
+            && !marked
+            && !self.is_running
+            && self.wal.as_ref().is_some_and(|wal| wal.damage.is_empty());
         let view = engine.view()?;
         Ok(replayed.position.map(|position| Candidate {
             position,

@@ -31,7 +31,7 @@ use crate::node::metrics::{InFlight, Metrics, Requests};
 use crate::node::replicas::quiescence;
 use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
-use crate::rpc::operation::{Description, Needs, Priority, describe, weight};
+use crate::rpc::operation::{Description, Needs, Priority, describe, may_write, weight};
 use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Origin, waits};
 use crate::types::access::Principal;
 use crate::types::level;
@@ -251,9 +251,22 @@ impl Handler for Handlers {
         // The permission may be revoked while a poll waits.
         let recheck = (description.priority == Priority::Poll && !origin.principal.may_be_node())
             .then(|| (core.clone(), origin.principal.clone(), request.clone()));
+        let may_wait = core.options.recovers() && may_write(&request);
+        let archived = may_wait.then(|| (core.cluster.clone(), Instant::now()));
         let mut answer = self
             .dispatch(core, &mut timer, caller, request, timeout)
             .unwrap_or_else(|error| failed(self.record_denial(origin.ip, operation, error)));
+        if let Some((cluster, began)) = archived {
+            answer = Box::pin(async move {
+                let reply = answer.await?;
+                if let Some(archive) =
+                    cluster.process.archive.as_ref().filter(|it| it.get().is_synchronous())
+                {
+                    archive.acknowledge(timeout.saturating_sub(began.elapsed())).boxed().await?;
+                }
+                Ok(reply)
+            });
+        }
         if let Some((core, principal, mut request)) = recheck {
             answer = answer
                 .map(move |reply| authorize(&core.cluster, &principal, &mut request).and(reply))
@@ -427,6 +440,10 @@ fn serve(
         }
         request::Body::Ping(ping) => ready_reply(pong(&core, requests, caller, &ping).into()),
         request::Body::Join(join) => {
+            if core.cluster.process.archive.as_ref().is_some_and(|it| it.get().is_synchronous()) {
+                let message = "the cluster's last member is stopping; its data returns from the archive once it has exited";
+                return Err(Error::new(Kind::Unavailable, message));
+            }
             async_reply(async move { admit(&core.cluster, join, timeout).await })
         }
         request::Body::Propose(propose) => Box::pin(async move {

@@ -13,7 +13,7 @@
 
 mod audit;
 mod authorization;
-mod backup;
+pub(super) mod backup;
 pub(super) mod coordination;
 pub(super) mod dispatch;
 mod fan_out;

@@ -5,6 +5,7 @@
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use super::corruption::MARKER_DIR;
 use super::identity::{self, Identity};
@@ -14,8 +15,9 @@ use super::space::{RESERVE, is_reserve};
 use crate::types::config::NodeOptions;
 use crate::types::os::{
     LockFile, PinnedPath, acting_user, create_private_dir, give_to_owner, private_file,
+    replace_file,
 };
-use crate::types::{Error, Kind, NodeId, Result};
+use crate::types::{Environment, Error, Kind, NodeId, Result};
 use crate::wal;
 
 pub(crate) const LOG: &str = "log";
@@ -23,8 +25,13 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const PEERS: &str = "distkv-peers.json";
 pub(crate) const LOCK: &str = "LOCK";
-/// An empty file: a restore into the directory has not finished.
+/// A restore into the directory has not finished. It is empty, or has the next text if a node may discard the contents.
 pub(crate) const RESTORING: &str = "distkv-restoring";
+const OBSOLETE: &str = "obsolete\n";
+/// An empty file: the last record of the node's archive may be final.
+const FINAL: &str = "distkv-archive-final";
+/// An empty file, whose time is the last at which a start was waiting for the archive or recovering from it.
+const RECOVERING: &str = "distkv-archive-start";
 /// An empty file: the node last ran with TLS required.
 pub(crate) const TLS_REQUIRED: &str = "distkv-tls-required";
 /// The certificate revocation lists that stay in force after a restart.
@@ -101,6 +108,34 @@ impl Directory {
         Err(Error::invalid_argument(message).with("data_dir", self.path.display()))
     }
 
+    /// Empties a directory that is [marked as obsolete](mark_obsolete), and gives it a new identity. The files of a member are
+    /// set aside. Blocks.
+    pub(crate) fn discard_if_obsolete(&self, env: &Environment) -> Result<()> {
+        if !fs::read(self.path.join(RESTORING)).is_ok_and(|text| text == OBSOLETE.as_bytes()) {
+            return Ok(());
+        }
+        match Identity::load(&self.path)? {
+            Some(Identity { node, membership: Some(_) }) => {
+                self.delete_old()?;
+                self.set_aside(node)?;
+            }
+            _ => SUBDIRECTORIES
+                .iter()
+                .for_each(|name| drop(fs::remove_dir_all(self.path.join(name).join(".")))),
+        }
+        let is_left =
+            |name: &&str| self.path.join(name).exists() && !is_empty_dir(&self.path.join(name));
+        if let Some(name) = SUBDIRECTORIES.into_iter().find(is_left) {
+            return Err(Error::internal("cannot remove an incomplete restore; delete it")
+                .with("path", self.path.join(name).display()));
+        }
+        [PEERS, FINAL, network::NAME]
+            .iter()
+            .try_for_each(|name| remove_durably(&self.path, name))?;
+        Identity::new(env).save(&self.path)?;
+        unmark_obsolete(&self.path)
+    }
+
     /// Keeps a forgotten option from opening a secured store to everyone.
     ///
     /// # Errors
@@ -152,6 +187,47 @@ impl Directory {
                 .map_err(|error| Error::invalid_argument("the old copy cannot be renamed; empty the data directory and start the node with addresses to join").with("directory", path.display()).because(error))?;
         }
         Ok(File::open(&self.path)?.sync_all()?)
+    }
+}
+
+/// Durably marks the contents of a locked directory for the next start to discard. Blocks.
+pub(crate) fn mark_obsolete(dir: &Path) -> Result<()> {
+    Ok(replace_file(&dir.join(RESTORING), OBSOLETE.as_bytes())?)
+}
+
+/// Blocks.
+pub(crate) fn unmark_obsolete(dir: &Path) -> Result<()> {
+    remove_durably(dir, RESTORING)
+}
+
+/// Durably records whether the last record of the archive may be final. Blocks.
+pub(crate) fn mark_final(dir: &Path, is_final: bool) -> Result<()> {
+    if !is_final {
+        return remove_durably(dir, FINAL);
+    }
+    private_file().open(dir.join(FINAL))?;
+    Ok(File::open(dir)?.sync_all()?)
+}
+
+/// Blocks.
+pub(crate) fn is_marked_final(dir: &Path) -> Result<bool> {
+    Ok(dir.join(FINAL).try_exists()?)
+}
+
+/// Tells the other processes of a shared store that the start is going on beyond its timeout. Blocks.
+pub(crate) fn mark_recovering(dir: &Path) -> Result<()> {
+    Ok(private_file().open(dir.join(RECOVERING))?.set_modified(SystemTime::now())?)
+}
+
+/// The time since that was last done. Blocks.
+pub(crate) fn since_recovering(dir: &Path) -> Option<Duration> {
+    dir.join(RECOVERING).metadata().ok()?.modified().ok()?.elapsed().ok()
+}
+
+fn remove_durably(dir: &Path, name: &str) -> Result<()> {
+    match fs::remove_file(dir.join(name)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => Ok(removed.and_then(|()| File::open(dir)?.sync_all())?),
     }
 }
 

@@ -166,6 +166,12 @@ impl DrainFile {
         self.report().is_some_and(|report| report.status.is_drained())
     }
 
+    /// Whether an ephemeral node has used a directory, and a node has it open. It creates no file.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn has_running_node(dir: &Path) -> bool {
+        dir.join(NAME).exists() && File::open(dir.join(LOCK)).is_ok_and(|lock| is_locked(&lock))
+    }
+
     /// Whether a node has the directory open. This locks it for a moment, so ask only if no node reports.
     pub(crate) fn has_node(&self) -> bool {
         File::open(self.dir.join(LOCK)).is_ok_and(|lock| is_locked(&lock))

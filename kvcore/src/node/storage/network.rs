@@ -6,14 +6,14 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::identity::Identity;
-use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig, cluster_name};
+use crate::types::config::{ArchiveOptions, DEFAULT_LISTEN, NodeOptions, TlsConfig, cluster_name};
 use crate::types::os::{machine_id, replace_file};
 use crate::types::{Error, Result};
 
@@ -36,6 +36,9 @@ struct Record {
     ephemeral: bool,
     drain_timeout: Option<Duration>,
     cluster_name: Option<String>,
+    /// Its location, interval and retention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    archive: Option<(PathBuf, Duration, Duration)>,
 }
 
 /// A hash of the machine's id and the inode. The device number may change in a reboot.
@@ -64,6 +67,8 @@ pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
         ephemeral: options.ephemeral,
         drain_timeout: options.drain_timeout,
         cluster_name: options.cluster_name.clone(),
+        archive: (options.archive.location.clone().filter(|it| it.to_str().is_some()))
+            .map(|it| (it, options.archive.interval, options.archive.retention)),
     };
     if load(dir).as_ref() != Some(&record) {
         replace_file(
@@ -119,6 +124,11 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
     options.drain_timeout = options.drain_timeout.or(record.drain_timeout);
     options.zone = options.zone.take().or(record.zone);
     options.leader_zone = options.leader_zone.or(record.leader_zone);
+    if let (None, Some((location, interval, retention))) =
+        (&options.archive.location, record.archive)
+    {
+        options.archive = ArchiveOptions { location: Some(location), interval, retention };
+    }
     options.former.get_or_insert((membership.cluster, Vec::new()));
     options.validate().map(|()| options)
 }

@@ -16,13 +16,11 @@ use crate::types::coordination::RestoreStep;
 use crate::types::key_groups::Rules;
 use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, Revision};
 
-/// The longest that a write waits for the engine's compaction.
-const STALL: Duration = Duration::from_secs(120);
-
 /// The state of a restore into a running partition.
 #[derive(Default)]
 pub(in crate::partition) struct Restore {
-    /// The stored record: the backup's id, and whether the restore is finished.
+    /// The stored record: the backup's id, and whether the restore is finished. From feature level 16, a partition that is
+    /// created above the revisions of earlier backups has its first revision counter as the id.
     record: Option<(u64, bool)>,
     flag: Arc<AtomicBool>,
 }
@@ -36,6 +34,11 @@ impl Restore {
 
     pub(in crate::partition) fn in_progress(&self) -> bool {
         matches!(self.record, Some((_, false)))
+    }
+
+    /// Whether the partition was created with this revision counter, and so has not been written to.
+    pub(in crate::partition) fn is_floor(&self, revision: Revision) -> bool {
+        self.record == Some((revision, true))
     }
 
     /// Follows [`in_progress`](Restore::in_progress), for other threads.
@@ -58,7 +61,8 @@ impl Partition {
         batch: &mut Batch,
     ) -> Result<Outcome> {
         let refused = |kind: Kind| Ok(Outcome::Refused { code: kind.code(), revision: None });
-        match (self.restore.record, step) {
+        let record = self.restore.record.filter(|_| !self.restore.is_floor(self.header.revision));
+        match (record, step) {
             (Some((id, true)), _) if id == backup => return Ok(Outcome::Found(false)),
             (Some((id, false)), _) if id == backup => {}
             (None, RestoreStep::Check | RestoreStep::Begin(_)) if !self.was_written() => {}
@@ -109,6 +113,9 @@ pub struct Importer {
 }
 
 impl Importer {
+    /// The longest that a write waits for the engine's compaction.
+    pub(crate) const STALL: Duration = Duration::from_secs(120);
+
     /// Creates the partitions, with their revision counters at `revision`.
     ///
     /// # Errors
@@ -130,6 +137,15 @@ impl Importer {
             importer.partitions.push(partition);
         }
         importer.write(&batch).map(|()| importer)
+    }
+
+    /// Lets the partitions, which must get no keys, accept an online restore despite their revision counters.
+    pub(crate) fn keep_unwritten(self, batch: &mut Batch) -> Result<()> {
+        for partition in &self.partitions {
+            let record = records::encode(&(partition.header.revision, true))?;
+            batch.put(Family::Meta, keys::restore(partition.group), record);
+        }
+        Ok(())
     }
 
     /// Stores keys.
@@ -155,6 +171,6 @@ impl Importer {
     /// # Errors
     /// As [`Engine::write`].
     pub fn write(&self, batch: &Batch) -> Result<()> {
-        self.engine.write_waiting(batch, STALL)
+        self.engine.write_waiting(batch, Importer::STALL)
     }
 }

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Restore;
+use super::changes::Changes;
 use crate::backup::{BLOCK_BYTES, Block, Record, Totals};
-use crate::engine::{BULK_BYTES, Batch, Family, PageLimits, View, keys, overlaid};
+use crate::engine::{BULK_BYTES, Batch, Family, Operation, PageLimits, View, keys, overlaid};
 use crate::partition::elapsed::Elapsed;
 use crate::partition::expiry::record::{self as expiry, Expires};
 use crate::partition::records::{self, Header, split_stored, user_key};
@@ -34,13 +35,17 @@ pub struct Export {
     partition: PartitionId,
     pub(super) view: Arc<dyn View>,
     /// The elapsed time from which remaining TTLs are counted.
-    now: u64,
+    pub(super) now: u64,
     /// The source replica, if it is running.
     pub(super) replica: Option<ReplicaId>,
     /// The tokens whose keys are exported.
     tokens: RangeInclusive<u64>,
     /// The rules of the cluster, if the view may be older than some.
     latest_rules: Rules,
+    /// For the archive: the replica's changed keys, those of overlaid writes, and the sorted keys of an increment.
+    pub(super) tracked: Changes,
+    pub(super) overlaid: Arc<[Bytes]>,
+    pub(super) selected: Option<Arc<[Bytes]>>,
 }
 
 /// The per-partition state needed to make a backup consistent across partitions.
@@ -83,6 +88,9 @@ impl Export {
             replica: None,
             tokens: 0..=u64::MAX,
             latest_rules: Rules::default(),
+            tracked: Changes::default(),
+            overlaid: Arc::default(),
+            selected: None,
         }
     }
 
@@ -125,7 +133,7 @@ impl Export {
         self.replica == Some(replica)
     }
 
-    fn group(&self) -> GroupId {
+    pub(super) fn group(&self) -> GroupId {
         GroupId::Partition(self.partition)
     }
 
@@ -196,11 +204,16 @@ impl Export {
                 Change::Delete { key } => batch.delete(Family::Data, keys::data(group, key)),
             })?;
         }
-        Ok(if batch.is_empty() {
-            self
-        } else {
-            Export { view: overlaid(self.view, &batch), ..self }
-        })
+        if batch.is_empty() {
+            return Ok(self);
+        }
+        let written = batch.operations().filter_map(|operation| match operation {
+            Operation::Put { family, key, .. } | Operation::Delete { family, key } => {
+                keys::value_or_expiry_of(family, key).map(Bytes::copy_from_slice)
+            }
+            Operation::DeleteRange { .. } => None,
+        });
+        Ok(Export { overlaid: written.collect(), view: overlaid(self.view, &batch), ..self })
     }
 
     /// The block that begins at a key, and where the next one begins if there is one.
@@ -225,24 +238,30 @@ impl Export {
                 continue;
             }
             let expires = expiries.get(&key).and_then(|record| expiry::find(record, revision));
-            let held = || key.starts_with(LOCKS) || key.starts_with(ELECTIONS);
-            let ttl_ms = match expires {
-                None => 0,
-                Some(Expires::At(deadline)) if !held() => {
-                    let left = deadline.saturating_sub(self.now).div_ceil(1000);
-                    left.clamp(1, limits::LONGEST_TTL.as_secs() * 1000)
-                }
-                // Lock and lease holders do not carry over to a restored cluster.
-                Some(_) => {
-                    totals.omitted += 1;
-                    continue;
-                }
+            let Some(ttl_ms) = self.remaining_ms(&key, expires) else {
+                totals.omitted += 1;
+                continue;
             };
             Record { key: &key, value, revision, ttl_ms }.encode(&mut encoded)?;
             totals.keys += 1;
             totals.bytes += (key.len() + value.len()) as u64;
         }
         Ok((Block::compress(&encoded, totals), page.more.then(|| next.into())))
+    }
+
+    /// A key's TTL in a backup, which is 0 without one; `None` if a backup leaves it out.
+    pub(super) fn remaining_ms(&self, key: &[u8], expires: Option<Expires>) -> Option<u64> {
+        match expires {
+            None => Some(0),
+            Some(Expires::At(deadline))
+                if !key.starts_with(LOCKS) && !key.starts_with(ELECTIONS) =>
+            {
+                let left = deadline.saturating_sub(self.now).div_ceil(1000);
+                Some(left.clamp(1, limits::LONGEST_TTL.as_secs() * 1000))
+            }
+            // Lock and lease holders do not carry over to a restored cluster.
+            Some(_) => None,
+        }
     }
 
     /// The expiry records of the user keys in a range.

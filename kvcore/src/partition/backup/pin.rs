@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use super::export::{Export, Summary, restoring};
+use crate::engine::{Family, keys};
 use crate::partition::propose::Paused;
+use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::raft::offline;
 use crate::types::{Bug, Error, Kind, Result, injected};
@@ -33,12 +35,20 @@ impl Replica {
         })?;
         let view = self.engine_view()?;
         let mut export = Export::new(self.partition(), view, self.sweeper.elapsed_time());
-        export.replica = Some(self.id());
+        (export.replica, export.tracked) = (Some(self.id()), self.changes.clone());
         Ok(Pinned {
             replica: self,
             export,
             paused: (!injected(Bug::UnconfirmedCut)).then_some(paused),
         })
+    }
+
+    /// The id of the backup that has been restored into the running partition, or else its revision floor. Blocks.
+    pub(crate) fn restored(&self) -> Result<Option<u64>> {
+        let stored = self.engine.get(Family::Meta, &keys::restore(self.group_id()))?;
+        let record: Option<(u64, bool)> =
+            stored.map(|bytes| records::decode(&bytes)).transpose()?;
+        Ok(record.and_then(|(id, finished)| finished.then_some(id)))
     }
 
     /// Checks that the partition is open to clients.

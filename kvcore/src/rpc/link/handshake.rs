@@ -49,6 +49,8 @@ pub struct Probed {
     pub cluster_name: Option<String>,
     /// The count of those nodes and itself; 0 if it is alone and has no `join`. Versions before 0.4.0 do not say.
     pub cluster_size: Option<u32>,
+    /// Whether it is a member with an archive, and has none of its cluster's data.
+    pub is_empty: bool,
 }
 
 impl Identity {

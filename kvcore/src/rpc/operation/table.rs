@@ -118,11 +118,12 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
             None => (counted(Label::Status), User, None, Local, Control),
         },
         Body::Backup(it) => {
-            use backup::Step::{Begin, Confirm, Keep, Pin, Read, Resolve};
+            use backup::Step::{Archived, Begin, Confirm, Inspect, Keep, Pin, Read, ReadChanges, Resolve, Select};
             let (permission, level) = match it.step {
                 Some(Begin(_)) => (Needs::BackupAudited(Audit::Text("Backup")), None),
                 Some(Read(_) | Keep(_)) | None => (Needs::Backup, None),
                 Some(Pin(_) | Confirm(_) | Resolve(_)) => (Node, None),
+                Some(Inspect(_) | Select(_) | ReadChanges(_) | Archived(_)) => (Node, None),
             };
             (uncounted("backup"), permission, level, Local, Control)
         }
@@ -169,6 +170,23 @@ pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
         0 => description,
         // The node that the user contacted has authorized and counted it.
         _ => Description { name: uncounted("forward"), permission: Needs::Node, ..description },
+    }
+}
+
+/// Whether a request may change what a backup holds, also if it was forwarded.
+pub(crate) fn may_write(request: &Body) -> bool {
+    let operation =
+        if let Body::Execute(execute) = request { execute.operation.as_ref() } else { None };
+    match operation.map_or_else(|| describe(request), describe_operation).permission {
+        Needs::Read(..) | Needs::Watch(_) | Needs::AsCommit(_) | Needs::User | Needs::Unknown => {
+            false
+        }
+        Needs::Member | Needs::NodeAudited(_) | Needs::Backup | Needs::BackupAudited(_) => false,
+        Needs::Commit(commit) => !commit.writes.is_empty(),
+        // The steps of a transaction or a restore.
+        Needs::Node | Needs::Admin => operation.is_some(),
+        Needs::Write(_) | Needs::ReadWrite(_) | Needs::Lock(_) | Needs::WriteAll(_) => true,
+        Needs::AdminAudited(_) | Needs::WriteAudited(..) => true,
     }
 }
 

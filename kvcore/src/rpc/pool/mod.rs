@@ -72,6 +72,7 @@ pub(super) struct Inner {
     /// Whether this is a node with `join` addresses.
     joins: AtomicBool,
     bootstrapping: AtomicBool,
+    empty: AtomicBool,
     /// The nodes that a search for a cluster has found, and the addresses that did not answer.
     discovered: Mutex<(Vec<u64>, Vec<String>)>,
     /// When a failed handshake was last logged.
@@ -133,6 +134,7 @@ impl Pool {
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
+            empty: AtomicBool::new(false),
             naming: Mutex::default(),
             joins: AtomicBool::new(false),
             warned: Mutex::default(),

@@ -22,7 +22,8 @@ impl Inner {
             others => others + 1,
         };
         let cluster_name = self.naming.lock().current().unwrap_or_default();
-        Hello { cluster_name, cluster_size: size.try_into().ok(), ..self.hello(false) }
+        let empty = self.empty.load(Ordering::Relaxed);
+        Hello { cluster_name, empty, cluster_size: size.try_into().ok(), ..self.hello(false) }
     }
 }
 
@@ -35,6 +36,11 @@ impl Pool {
     /// Sets [`Probed::bootstrapping`] in the responses to probes.
     pub fn set_bootstrapping(&self, bootstrapping: bool) {
         self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
+    }
+
+    /// Sets [`Probed::is_empty`] in the responses to probes.
+    pub(crate) fn set_empty(&self, empty: bool) {
+        self.0.empty.store(empty, Ordering::Relaxed);
     }
 
     /// Sets [`Probed::discovered`] and [`Probed::unanswered`] in the responses to probes.
@@ -113,6 +119,7 @@ impl Pool {
                 unanswered: theirs.unanswered.clone(),
                 cluster_name: name_in(&theirs)?.map(str::to_owned),
                 cluster_size: theirs.cluster_size,
+                is_empty: theirs.empty,
                 cluster: Identity::default().admit(theirs, 0)?.cluster,
             })
         };

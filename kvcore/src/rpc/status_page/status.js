@@ -12,7 +12,7 @@ const SVG = "http://www.w3.org/2000/svg";
  * @typedef {{partition: number, into: number[], stage: string, waiting_for: string | null, bytes: number, copied: number}} Split
  * @typedef {{
  *   time_ms: number,
- *   health: {problems: string[], warnings: string[], clock_skew_ms: number, backup_age_ms: number | null},
+ *   health: {problems: string[], warnings: string[], clock_skew_ms: number, backup_age_ms: number | null, archive_lag_ms: number | null},
  *   status: {cluster: string, node: string, address: string, version: string, partitions: number, leaderless: number},
  *   ring: {partitions: number, replication_factor: number, nodes: Member[], moves: Move[]},
  *   scaling: {partitions: Partition[], splits: Split[]},
@@ -160,6 +160,7 @@ function drawFigures({ health, scaling, bucket_seconds: bounds }, current) {
     "stored, one copy": scaling.partitions.every((it) => it.leader) ? bytes(scaling.partitions.reduce((sum, it) => sum + it.bytes, 0)) : "-",
     "clock skew": duration(health.clock_skew_ms),
     "last backup": health.backup_age_ms === null ? "none" : `${duration(Math.ceil(health.backup_age_ms / 1000) * 1000)} ago`,
+    ...(health.archive_lag_ms === null ? {} : {"archive lag": duration(Math.ceil(health.archive_lag_ms / 1000) * 1000)}),
   };
   fill("figures", ...Object.entries(figures).map(([name, value]) => element("div", "", element("b", "", value), name)));
 }

@@ -3,8 +3,10 @@
 //!
 //! - `cluster`: [`ClusterConfig`], cluster-wide and fixed at bootstrap.
 //! - `tuning` and `scaling`: [`Tuning`] and [`Scaling`], cluster-wide and adjustable at run time.
+//! - `archive`: [`ArchiveOptions`], and the URLs of buckets.
 //! - `node`: [`NodeConfig`], per node, which includes `storage` ([`StorageConfig`]) and `timers`.
 
+mod archive;
 mod cluster;
 pub(crate) mod cluster_name;
 mod node;
@@ -15,6 +17,8 @@ mod storage;
 mod timers;
 mod tuning;
 
+pub use archive::ArchiveOptions;
+pub(crate) use archive::{Bucket, Cloud, is_url};
 pub use cluster::{ClusterConfig, Founding};
 pub(crate) use node::{DEFAULT_LISTEN, is_dns_name, listen_address};
 pub use node::{NodeConfig, check_address, weight_milli};

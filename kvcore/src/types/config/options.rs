@@ -4,6 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::archive::ArchiveOptions;
 use super::cluster::{ClusterConfig, out_of_range};
 use super::cluster_name;
 use super::node::{DEFAULT_LISTEN, NodeConfig, is_dns_name, listen_address};
@@ -45,6 +46,8 @@ pub struct NodeOptions {
     pub drain_timeout: Option<Duration>,
     /// Scheduled backups.
     pub backup: BackupSchedule,
+    /// The archive, from which ephemeral nodes recover the data after all of them have ended.
+    pub archive: ArchiveOptions,
     /// `partitions="auto"`: unless `founding` has a count, a new cluster starts with one partition, which splits when that
     /// helps. An existing cluster keeps its partitions. `ephemeral` implies it. Default: false.
     pub auto_partitions: bool,
@@ -133,6 +136,7 @@ impl NodeOptions {
             return Err(out_of_range("drain_timeout", seconds, "at most a day".into()));
         }
         self.validate_backups()?;
+        self.archive.validate(self)?;
         let named = self.join.iter().any(|address| is_dns_name(address));
         let max = if named { u16::MAX.into() } else { self.join.len() + 1 };
         if let Some(nodes) =
@@ -164,6 +168,11 @@ impl NodeOptions {
             _ => return Ok(()),
         };
         Err(Error::invalid_argument(cause))
+    }
+
+    /// Whether the node may create its cluster from the archive.
+    pub(crate) fn recovers(&self) -> bool {
+        self.ephemeral && self.archive.location.is_some()
     }
 
     /// Whether a cluster that this node creates has `partitions="auto"`.

@@ -1045,12 +1045,16 @@ public struct HealthReport: Sendable, Hashable {
     public let clockSkewMs: Int?
     /// The age of the last complete backup; `nil` if none is recorded, which needs feature level 10.
     public let backupAgeMs: Int?
+    /// The archive has every write that was acknowledged this long ago; `nil` without an archive, or while that
+    /// is unknown.
+    public let archiveLagMs: Int?
 
-    init(_ record: DistkvFFI.HealthReport) {
+    init(_ record: DistkvFFI.HealthReportFields) {
         problems = record.problems
         warnings = record.warnings
         clockSkewMs = record.clockSkewMs.map { Int($0) }
         backupAgeMs = record.backupAgeMs.map { Int($0) }
+        archiveLagMs = record.archiveLagMs.map { Int($0) }
     }
 }
 

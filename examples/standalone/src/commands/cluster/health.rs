@@ -17,7 +17,7 @@ pub struct Check {
     /// Repeat the check until it passes, for at most this long [default: 300]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "300", value_parser = parse_wait)]
     wait: Option<Seconds>,
-    /// Print a JSON object: ok, problems, warnings, clock_skew_ms, backup_age_ms
+    /// Print a JSON object: ok, problems, warnings, clock_skew_ms, backup_age_ms, archive_lag_ms
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -100,7 +100,12 @@ fn print_details(health: &HealthReport) {
         let backup = health
             .backup_age_ms
             .map_or("none recorded".into(), |ms| findings::duration(ms) + " ago");
-        report::eprint_line(&format!("clock skew: {skew}; last backup: {backup}"));
+        let lag =
+            health.archive_lag_ms.map(|ms| format!("; archive lag: {}", findings::duration(ms)));
+        report::eprint_line(&format!(
+            "clock skew: {skew}; last backup: {backup}{}",
+            lag.unwrap_or_default()
+        ));
     }
     health.warnings.iter().for_each(|warning| report::warn(warning));
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytesize::ByteSize;
 use clap::{ArgGroup, Args};
@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 pub struct Backup {
-    /// The backup file, or - for stdout. Written as DEST.part and renamed when complete
+    /// The backup file, its s3://, gs:// or az:// URL, or - for stdout. A file is written as DEST.part and renamed when complete
     #[arg(value_parser = path::parser())]
     dest: PathBuf,
     /// Rate limit in uncompressed bytes per second; 0 for none
@@ -63,7 +63,7 @@ impl Backup {
 #[derive(Args)]
 #[command(group = ArgGroup::new("into").required(true).args(["data_dir", "online", "prefix"]))]
 pub struct Restore {
-    /// The backup file, or - for stdin (only with --data-dir)
+    /// The backup file or its URL, an archive, or - for stdin (only with --data-dir)
     #[arg(value_parser = path::parser())]
     src: PathBuf,
     /// Create the data directory of a new cluster's first node
@@ -75,6 +75,9 @@ pub struct Restore {
     /// Restore only the keys with this prefix, into the cluster at --endpoints while it is in use; _queues/NAME/ restores that queue
     #[arg(long, conflicts_with_all = ["partitions", "replication_factor", "revision_floor", "drop_tokens"])]
     prefix: Option<OsString>,
+    /// For an archive: restore its last state before this time, such as 2030-01-31T09:30:00Z or "15m ago"
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    at: Option<SystemTime>,
     /// With --prefix: replace the keys that exist
     #[arg(long, conflicts_with_all = ["data_dir", "online"])]
     overwrite: bool,
@@ -117,7 +120,7 @@ impl Restore {
         (options.partitions, options.replication_factor) =
             (self.partitions, self.replication_factor);
         (options.revision_floor, options.progress) = (self.revision_floor, Some(progress));
-        options.drop_tokens = self.drop_tokens;
+        (options.drop_tokens, options.at) = (self.drop_tokens, self.at);
         let info = match self.data_dir {
             Some(dir) => {
                 logging::init("off,distkv::usage=warn")?;
@@ -151,6 +154,7 @@ impl Restore {
         let mut options = PrefixRestoreOptions::default();
         (options.overwrite, options.dry_run, options.progress) =
             (self.overwrite, self.dry_run, Some(progress));
+        options.at = self.at;
         let counts = complete(|| client.restore_prefix(self.src, prefix, options), &bar)?;
         let text =
             if self.json { report::json(&counts)? } else { backup::restored_prefix(&counts) };
@@ -170,21 +174,27 @@ impl Restore {
 
     fn confirm_prefix(&self, client: &Client, prefix: &Bytes) -> Result<()> {
         // Reading a pipe would consume it, and the restore refuses one anyway.
-        if !self.src.is_file() {
+        let origin = self.src.is_file().then(|| api::backup_origin(&self.src)).transpose()?;
+        if origin.is_none() && !api::is_archived(&self.src) {
             return Ok(());
         }
-        let origin = api::backup_origin(&self.src)?;
+        let since_epoch = self.at.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let time_ms =
+            origin.as_ref().map(|it| it.created_ms).or(since_epoch.map(|it| it.as_millis() as u64));
         let effect = || {
             let mut effect = format!(
-                "restores {}, to their state at {}, and {} those that exist",
+                "restores {}, to their {}, and {} those that exist",
                 findings::keys_with(prefix),
-                backup::time(origin.created_ms),
+                time_ms.map_or("latest saved state".into(), |ms| format!(
+                    "state at {}",
+                    backup::time(ms)
+                )),
                 if self.overwrite { "OVERWRITES" } else { "keeps" }
             );
             if self.confirm.will_prompt() {
                 let mut options = PrefixRestoreOptions::default();
                 let (bar, progress) = progress_bar::reported("counting")?;
-                (options.dry_run, options.progress) = (true, Some(progress));
+                (options.dry_run, options.progress, options.at) = (true, Some(progress), self.at);
                 // Without `complete`, whose signal handlers would outlast it and disable Ctrl-C at the prompt.
                 let counts =
                     client.restore_prefix(self.src.clone(), prefix.clone(), options).wait();
@@ -195,7 +205,9 @@ impl Restore {
             if is_queue(prefix) {
                 effect += ". They are a queue, whose jobs that were done since then RUN AGAIN";
             }
-            if client.status().wait().is_ok_and(|it| it.cluster != origin.cluster) {
+            if let Some(origin) = &origin
+                && client.status().wait().is_ok_and(|it| it.cluster != origin.cluster)
+            {
                 effect += &format!(
                     ". The backup is of ANOTHER cluster, {}, whose key group rules for these keys are declared permanently",
                     origin.cluster
@@ -208,6 +220,10 @@ impl Restore {
             false => self.confirm.ask(Some(client), effect),
         }
     }
+}
+
+fn time(text: &str) -> std::result::Result<SystemTime, &'static str> {
+    api::parse_time(text).ok_or("expected a time with its offset, such as 2030-01-31T09:30:00Z or 2030-01-31T10:30:00+01:00, or \"15m ago\"")
 }
 
 /// Whether a prefix has the form `_queues/NAME/`.

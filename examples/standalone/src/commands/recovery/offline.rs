@@ -31,7 +31,7 @@ impl Inspect {
 
 #[derive(Args)]
 pub struct Verify {
-    /// A stopped node's data directory, a backup file, or - for a backup on stdin
+    /// A stopped node's data directory, a backup file or its URL, an archive, or - for a backup on stdin
     #[arg(value_name = "PATH", value_parser = path::parser())]
     dir: PathBuf,
     /// Print a JSON object
@@ -42,7 +42,10 @@ pub struct Verify {
 impl Verify {
     pub fn run(self) -> Result<ExitCode> {
         logging::init("off")?;
-        if backup::is_stream(&self.dir) || self.dir.exists() && !self.dir.is_dir() {
+        if backup::is_stream(&self.dir)
+            || api::is_archived(&self.dir)
+            || self.dir.exists() && !self.dir.is_dir()
+        {
             return backup::verify(&self.dir, self.json);
         }
         if !self.dir.exists() {

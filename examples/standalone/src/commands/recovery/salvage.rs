@@ -14,7 +14,7 @@ use crate::output::{backup, progress_bar, report};
 
 #[derive(Args)]
 pub struct Salvage {
-    /// The data directories of all surviving nodes, which must be stopped
+    /// The data directories of all surviving nodes, which must be stopped unless they are ephemeral
     #[arg(required = true, value_name = "DIR", value_parser = path::parser())]
     dirs: Vec<PathBuf>,
     /// The backup file, or - for stdout. Without it, only the report is printed

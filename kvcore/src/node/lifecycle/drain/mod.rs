@@ -6,22 +6,24 @@
 //! - `control` holds the requests and the status, across restarts of the node in its process.
 //! - `directory` exchanges them with other processes.
 //! - `absent` knows the instances that may still return or arrive.
+//! - `last_member` waits for those, and otherwise saves the data.
 
 mod absent;
 mod control;
 mod directory;
+mod last_member;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use itertools::Itertools;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::absent::Absent;
 pub(crate) use self::control::Drain;
 pub(super) use self::directory::DirectoryRequests;
+use self::last_member::LastMember;
 use crate::metadata::{Change, State};
 use crate::node::admin::access;
 use crate::node::context::{ClusterView, Core};
@@ -31,32 +33,20 @@ use crate::node::planner::timers::{REMOVAL, SHRINK};
 use crate::node::storage::drain_file::DrainStatus;
 use crate::raft::blocking;
 use crate::types::os::warn_of_data_at_risk;
-use crate::types::{Error, Kind, NodeId, level};
+use crate::types::{NodeId, level};
 
 /// The poll interval during a drain, and otherwise.
 const PERIOD: Duration = Duration::from_millis(50);
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-/// How often the last member looks for instances that have yet to start.
-const LOOKUP_PERIOD: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most addresses in a message.
 const LISTED: usize = 5;
-
-const LAST: &str = "this ephemeral node is the last member, and has the only copy of the data";
-
-/// The ephemeral nodes of this process. The last member does not wait for them, since they may close after it.
-static IN_PROCESS: Mutex<Vec<Weak<NodeId>>> = Mutex::new(Vec::new());
 
 /// Drains an ephemeral node while that is requested, and makes it stay otherwise. Runs until it departs.
 pub(super) async fn run(core: Arc<Core>, drain: Arc<Drain>) {
     let mut departed = core.departed.subscribe();
     drain.set_status(DrainStatus::Serving);
-    let node = Arc::new(core.cluster.node);
-    // A forked child may have inherited it in a locked state.
-    if let Some(mut nodes) = IN_PROCESS.try_lock_for(PERIOD) {
-        nodes.retain(|other| other.strong_count() > 0);
-        nodes.push(Arc::downgrade(&node));
-    }
+    let _listed = last_member::register(core.cluster.node);
     tokio::select! {
         biased;
         _ = departed.wait_for(Option::is_some) => {}
@@ -81,7 +71,9 @@ pub(super) async fn before_stop(core: &Core, drain: &Drain, limit: Duration) {
             None => tokio::time::sleep(PERIOD.min(limit.saturating_sub(began.elapsed()))).await,
         }
     };
+    let is_archived = core.cluster.process.archive.as_ref().is_some_and(|it| it.get().is_final);
     match outcome {
+        Ok(()) if is_archived => {}
         Ok(()) => drop(tokio::time::timeout(REMOVAL, departed.wait_for(Option::is_some)).await),
         Err(error) => {
             let warned = blocking(move || {
@@ -110,6 +102,7 @@ async fn follow_requests(core: &Core, drain: &Drain) {
             tokio::time::sleep(PERIOD).await;
             continue;
         }
+        last_member::resume(core);
         if attempt.take().is_some() {
             tracing::info!("the drain is cancelled, because the instance keeps running");
             drain.set_status(DrainStatus::Serving);
@@ -127,9 +120,14 @@ async fn follow_requests(core: &Core, drain: &Drain) {
     }
 }
 
-fn time_to_shrink(Core { cluster, host, disk, .. }: &Core) -> Duration {
-    let bytes = report::local_health(cluster, host, disk).bytes;
-    cluster.timers.for_network(SHRINK) + Duration::from_secs(bytes / cluster.process.drain_rate())
+fn time_to_shrink(core: &Core) -> Duration {
+    core.cluster.timers.for_network(SHRINK) + time_to_move(core) + last_member::time_to_save(core)
+}
+
+fn time_to_move(Core { cluster, host, disk, .. }: &Core) -> Duration {
+    Duration::from_secs(
+        report::local_health(cluster, host, disk).bytes / cluster.process.drain_rate(),
+    )
 }
 
 /// Returns whether the node is known to stay. The change is proposed in any case, since a leave may still be in flight.
@@ -146,12 +144,13 @@ struct Attempt {
     /// Whether the cluster needed this node in the last round.
     needed: bool,
     ended: bool,
+    last: LastMember,
 }
 
 impl Attempt {
     fn begin() -> Attempt {
         tracing::info!("the drain has begun");
-        Attempt { began: Instant::now(), needed: false, ended: false }
+        Attempt { began: Instant::now(), needed: false, ended: false, last: LastMember::default() }
     }
 
     async fn advance(&mut self, core: &Core, absent: &Absent, drain: &Drain) -> DrainStatus {
@@ -180,10 +179,11 @@ impl Attempt {
             }
             DrainStatus::Drained
         } else if self.needed && voters.len() == 1 && is_last(&state, node) {
-            return as_last_member(core, absent, drain).await;
+            return self.last.advance(core, absent, drain).await;
         } else {
             DrainStatus::Waiting(describe(core, &obstacle(cluster, absent)))
         };
+        last_member::resume(core);
         // A member that is not recorded as ephemeral yet would be removed for good.
         if !leaving && has_successor(&state, node) && (closing || state.is_ephemeral(node)) {
             drain.set_status(status.clone());
@@ -202,38 +202,6 @@ fn has_successor(state: &State, node: NodeId) -> bool {
 
 fn is_last(state: &State, node: NodeId) -> bool {
     !has_successor(state, node) && !state.members.keys().any(|it| *it != node && state.holds(*it))
-}
-
-/// The last member fails only when nobody uses it, and nobody can be expected to take its data.
-async fn as_last_member(core: &Core, absent: &Absent, drain: &Drain) -> DrainStatus {
-    let (cluster, mut watch) = (&core.cluster, core.cluster.metadata.watch());
-    let waiting = |what: &str| DrainStatus::Waiting(describe(core, &format!("{LAST}; {what}")));
-    if absent.silent().next().is_some() {
-        return waiting(&obstacle(cluster, absent));
-    }
-    let local = IN_PROCESS.try_lock().map(|nodes| nodes.clone()).unwrap_or_default();
-    let is_local = |node: &NodeId| local.iter().filter_map(Weak::upgrade).any(|it| *it == *node);
-    if cluster.reachable().iter().any(|node| *node != cluster.node && !is_local(node)) {
-        return waiting("drained instances still use it");
-    }
-    let lookup = async {
-        let expected = absent.yet_to_start(cluster, &core.options).await;
-        let status = match expected.iter().take(LISTED).join(", ").as_str() {
-            "" => DrainStatus::failed(&Error::new(Kind::Unavailable, describe(core, LAST))),
-            addresses => waiting(&format!("no instance has joined from {addresses}")),
-        };
-        drain.set_status(status);
-        drop(tokio::time::timeout(LOOKUP_PERIOD, drain.requested()).await);
-    };
-    if drain.status() == DrainStatus::Serving {
-        drain.set_status(waiting("it is looking for other instances"));
-    }
-    tokio::select! {
-        biased;
-        _ = watch.wait_for(|state| has_successor(state, cluster.node)) => {}
-        () = lookup => {}
-    }
-    drain.status()
 }
 
 /// Why the replicas or the vote have not moved yet, with the remedy.

@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::views::{self, MAX_PAUSE, malformed};
 use crate::backup::Header;
+use crate::metadata::State;
 use crate::node::admin::access;
 use crate::node::context::{ClusterView, KvService};
 use crate::node::host::Host;
@@ -50,11 +51,7 @@ pub(super) async fn take(
     }
     // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
     let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
-    let holders: Vec<u64> = stream::iter(partitions.clone())
-        .map(|partition| leader(service, partition, timeout))
-        .buffered(MAX_CONCURRENCY)
-        .try_collect()
-        .await?;
+    let holders = leaders(service, partitions.clone(), timeout).await?;
     let pause = Duration::from_millis(pause_ms.into()).min(MAX_PAUSE);
     let timeout = pause + service.cluster.timers.for_network(STEP_TIMEOUT);
     let (cluster, host, id) = (&service.cluster, &service.host, service.env.entropy.next_u64());
@@ -86,7 +83,14 @@ pub(super) async fn take(
             });
         }
     };
-    let header = Header {
+    let header = header(service, &state, created_ms, revision);
+    let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
+    Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
+}
+
+/// The header of a backup of the cluster with this metadata.
+pub(super) fn header(service: &KvService, state: &State, created_ms: u64, revision: u64) -> Header {
+    Header {
         cluster: service.cluster.id.to_string(),
         created_ms,
         settings: state.current_config(),
@@ -97,9 +101,17 @@ pub(super) async fn take(
         tls: service.options.tls.is_enabled() && !service.options.allow_plaintext,
         access: state.policy.changes(),
         rules: state.key_groups.rules.clone(),
-    };
-    let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
-    Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
+    }
+}
+
+/// The nodes that lead the partitions.
+pub(super) async fn leaders(
+    service: &KvService,
+    partitions: Vec<u32>,
+    timeout: Duration,
+) -> Result<Vec<u64>> {
+    let found = stream::iter(partitions).map(|partition| leader(service, partition, timeout));
+    found.buffered(MAX_CONCURRENCY).try_collect().await
 }
 
 /// Finds a partition's leader with a linearizable read of an empty range.

@@ -1,10 +1,12 @@
 //! Serves backups. ADR 0023 describes the protocol.
 //!
 //! - `cut` coordinates the views of all partitions, at the node that the client contacted.
+//! - `capture` reads the cluster for its archive.
 //! - `views` pins, confirms and reads this node's views, and forwards steps to other nodes.
 //!
 //! The client writes the file (`client/recovery/backup.rs`), and `service/restore.rs` serves restores.
 
+pub(in crate::node) mod capture;
 mod cut;
 mod views;
 

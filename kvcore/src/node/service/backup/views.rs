@@ -8,19 +8,23 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
+use crate::backup::{Block, Totals};
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::pinned_views::{PinnedViews, lost};
 use crate::node::service::forwarding;
 use crate::node::service::replica_checks::{checked_partition, handle_read_error};
-use crate::partition::Summary;
+use crate::partition::{Export, Summary};
 use crate::rpc::convert;
-use crate::rpc::message::{self, BackupReply, backup::Step};
+use crate::rpc::message::{self, BackupReply, Mark, Marks, backup::Step};
 use crate::types::transaction::AttemptId;
 use crate::types::{Error, Kind, NodeId, Result};
 
 /// Maximum time that a backup may pause writes.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(2);
+
+/// Reads the block of a view that begins at a key, and where the next one begins.
+type ReadBlock = fn(&Export, &[u8]) -> Result<(Block, Option<Bytes>)>;
 
 /// Runs a step on the request's target node.
 pub(super) fn send<'a>(
@@ -40,7 +44,15 @@ pub(super) fn send<'a>(
             return reply.map_err(forwarding::closed_to_unavailable)?.try_into();
         }
         match convert::required(request.step, "step")? {
-            Step::Read(args) => return read(cluster, host, backups, cut, args).await,
+            Step::Read(args) => {
+                return read(cluster, host, backups, cut, args, Export::block).await;
+            }
+            Step::ReadChanges(args) => {
+                return read(cluster, host, backups, cut, args, Export::changed_block).await;
+            }
+            Step::Select(since) => return select(host, backups, cut, since).await,
+            Step::Inspect(since) => return Ok(inspect(host, since)),
+            Step::Archived(until) => forget_changes(host, until).await?,
             Step::Confirm(_) => return confirm(backups, cut).await,
             Step::Pin(args) => pin(cluster, host, backups, cut, args).await?,
             Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
@@ -102,12 +114,50 @@ async fn resolve(host: &Host, backups: &PinnedViews, cut: u64, commits: Bytes) -
     backups.with(cut, |views| views.confirmed = resolved)
 }
 
+async fn select(host: &Host, backups: &PinnedViews, cut: u64, since: Marks) -> Result<BackupReply> {
+    let mut views = backups.with(cut, |views| views.confirmed.clone())?;
+    let selecting = host.reads.scans.read(move || {
+        let mark = |view: &mut Export| {
+            let (partition, (index, elapsed)) = (view.partition().0.into(), view.position()?);
+            let earlier =
+                since.marks.iter().find(|it| it.partition == partition && it.index <= index);
+            let changed =
+                earlier.and_then(|it| view.select_changes(it.index)).map(|keys| keys as u64);
+            Ok(Mark { partition, index, elapsed, changed })
+        };
+        Ok((views.iter_mut().map(mark).collect::<Result<_>>()?, views))
+    });
+    let (marks, selected) = selecting.await?;
+    backups.with(cut, |views| views.confirmed = selected)?;
+    Ok(BackupReply { marks, ..BackupReply::default() })
+}
+
+fn inspect(host: &Host, since: Marks) -> BackupReply {
+    let unchanged = since.marks.into_iter().filter_map(|mark| {
+        let replica = host.replica(convert::partition_id(mark.partition))?;
+        Some(Mark { elapsed: replica.elapsed_if_unchanged(mark.index)?, ..mark })
+    });
+    BackupReply { marks: unchanged.collect(), ..BackupReply::default() }
+}
+
+async fn forget_changes(host: &Host, until: Marks) -> Result<()> {
+    let replica =
+        |mark: Mark| Some((host.replica(convert::partition_id(mark.partition))?, mark.index));
+    let replicas = Vec::from_iter(until.marks.into_iter().filter_map(replica));
+    let forget = move || {
+        replicas.iter().for_each(|(replica, index)| replica.forget_changes(*index));
+        Ok(())
+    };
+    host.reads.scans.read(forget).await
+}
+
 async fn read(
     cluster: &ClusterView,
     host: &Host,
     backups: &PinnedViews,
     cut: u64,
     args: message::ReadBlock,
+    block: ReadBlock,
 ) -> Result<BackupReply> {
     let partition =
         checked_partition(cluster.state().layout()?, args.partition, std::iter::empty())?;
@@ -116,7 +166,7 @@ async fn read(
     })?;
     let view = view.ok_or_else(lost)?;
     let replica = host.replica(partition).filter(|replica| view.is_of(replica.id()));
-    let read = host.reads.scans.read(move || view.block(&args.start)).await;
+    let read = host.reads.scans.read(move || block(&view, &args.start)).await;
     let (block, next) = read.map_err(|error| {
         backups.release(cut);
         let Some(replica) = replica else { return lost().because(error) };
@@ -124,7 +174,7 @@ async fn read(
         replica.group().report_corruption(&error);
         handle_read_error(cluster, host, &replica, error)
     })?;
-    let crate::backup::Totals { keys, bytes, omitted } = block.totals;
+    let Totals { keys, bytes, omitted } = block.totals;
     Ok(BackupReply {
         block: block.compressed,
         keys,

@@ -716,7 +716,7 @@ public class Client internal constructor(
      * certificate. The cluster is healthy only if there are no problems.
      */
     public suspend fun healthReport(timeout: Duration? = null): HealthReport = awaited {
-        handle.healthReport(changing(timeout))
+        handle.healthReport(changing(timeout)).let { HealthReport(it) }
     }
 
     /**

@@ -249,6 +249,8 @@ public typealias AccessList = io.distkv.ffi.AccessList
  * older node.
  * - `backupAgeMs: Long?`: The age of the last complete backup; `null` if none is recorded, which needs feature
  * level 10.
+ * - `archiveLagMs: Long?`: The archive has every write that was acknowledged this long ago; `null` without an
+ * archive, or while that is unknown.
  */
 public typealias HealthReport = io.distkv.ffi.HealthReport
 

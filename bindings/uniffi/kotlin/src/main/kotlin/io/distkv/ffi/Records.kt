@@ -22,6 +22,30 @@ public data class ScalingPlan(val plan: Plan, val splits: List<PlannedSplit>, va
     public companion object
 }
 
+/** See [io.distkv.HealthReport]. Only `problems`, `warnings`, `clockSkewMs`, `backupAgeMs` are compared. */
+public data class HealthReport(
+    val problems: List<String>,
+    val warnings: List<String>,
+    val clockSkewMs: Long?,
+    val backupAgeMs: Long?,
+    val archiveLagMs: Long?,
+) {
+    public constructor(problems: List<String>, warnings: List<String>, clockSkewMs: Long?, backupAgeMs: Long?) : this(problems, warnings, clockSkewMs, backupAgeMs, null)
+
+    internal constructor(fields: HealthReportFields) : this(fields.problems, fields.warnings, fields.clockSkewMs, fields.backupAgeMs, fields.archiveLagMs)
+
+    public fun copy(problems: List<String> = this.problems, warnings: List<String> = this.warnings, clockSkewMs: Long? = this.clockSkewMs, backupAgeMs: Long? = this.backupAgeMs): HealthReport =
+        HealthReport(problems, warnings, clockSkewMs, backupAgeMs, archiveLagMs)
+
+    override fun equals(other: Any?): Boolean = other is HealthReport && compared() == other.compared()
+
+    override fun hashCode(): Int = compared().hashCode()
+
+    private fun compared(): List<Any?> = listOf(problems, warnings, clockSkewMs, backupAgeMs)
+
+    public companion object
+}
+
 /** See [io.distkv.DeadJob]. Only `id`, `value`, `attempts` are compared. */
 public data class DeadJob(val id: String, val value: ByteArray, val attempts: Long, val error: String, val diedAtMs: Long) {
     public constructor(id: String, value: ByteArray, attempts: Long) : this(id, value, attempts, "", 0)

@@ -1,0 +1,79 @@
+//! Exports only the keys of a view that have changed, for the archive. Blocks on the disk.
+
+use bytes::Bytes;
+
+use super::changes::ChangeBudget;
+use super::export::Export;
+use crate::backup::{BLOCK_BYTES, Block, Record, Totals};
+use crate::engine::{Family, has_keys, keys};
+use crate::partition::expiry::record as expiry;
+use crate::partition::records::{self, split_stored};
+use crate::partition::replica::Replica;
+use crate::raft::offline;
+use crate::types::{Error, Result};
+
+/// Bounds the time for which a block occupies a thread.
+const BLOCK_KEYS: usize = 8 * 1024;
+
+impl Replica {
+    /// Begins to track which keys change.
+    pub(crate) fn track_changes(&self, budget: ChangeBudget) {
+        self.changes.enable(budget);
+    }
+
+    /// The partition's elapsed time, if it is known that nothing has changed here after a log index.
+    pub(crate) fn elapsed_if_unchanged(&self, index: u64) -> Option<u64> {
+        let elapsed = self.sweeper.elapsed_time();
+        self.changes.is_unchanged(index).then_some(elapsed)
+    }
+
+    /// Forgets the changes up to a log index, which the archive has.
+    pub(crate) fn forget_changes(&self, index: u64) {
+        self.changes.archived(index);
+    }
+}
+
+impl Export {
+    /// The view's log index and elapsed time.
+    pub(crate) fn position(&self) -> Result<(u64, u64)> {
+        Ok((offline::applied(self.view.as_ref(), self.group())?.map_or(0, |at| at.index), self.now))
+    }
+
+    /// Selects the keys that have changed after a log index, and returns their count; `None` if they are unknown.
+    pub(crate) fn select_changes(&mut self, index: u64) -> Option<usize> {
+        let mut keys = self.tracked.after(index)?;
+        keys.extend(self.overlaid.iter().cloned());
+        keys.sort_unstable();
+        keys.dedup();
+        Some(self.selected.insert(keys.into()).len())
+    }
+
+    /// As [`block`](Export::block) for the selected keys. One that a backup would not have gets a tombstone.
+    pub(crate) fn changed_block(&self, start: &[u8]) -> Result<(Block, Option<Bytes>)> {
+        let selected =
+            self.selected.as_ref().ok_or_else(|| Error::internal("no keys are selected"))?;
+        let (view, group) = (self.view.as_ref(), self.group());
+        let mut rest = selected.iter().skip(selected.partition_point(|key| &key[..] < start));
+        let may_expire = has_keys(view, Family::Meta, keys::expiry_range(group))?;
+        let (mut encoded, mut totals) = (Vec::new(), Totals::default());
+        for key in rest.by_ref().take(BLOCK_KEYS) {
+            let stored = view.get(Family::Data, &keys::data(group, key))?;
+            let mut record = Record::tombstone(key);
+            if let Some((revision, value)) = stored.as_deref().map(split_stored).transpose()? {
+                let expiries =
+                    may_expire.then(|| view.get(Family::Meta, &keys::expiry(group, key)));
+                let expiries = records::decode_or_default(expiries.transpose()?.flatten())?;
+                if let Some(ttl_ms) = self.remaining_ms(key, expiry::find(&expiries, revision)) {
+                    record = Record { key, value, revision, ttl_ms };
+                }
+            }
+            record.encode(&mut encoded)?;
+            totals.keys += 1;
+            totals.bytes += (key.len() + record.value.len()) as u64;
+            if encoded.len() >= BLOCK_BYTES {
+                break;
+            }
+        }
+        Ok((Block::compress(&encoded, totals), rest.next().cloned()))
+    }
+}
