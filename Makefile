@@ -238,7 +238,7 @@ test: setup ## run the tests that every change must pass
 	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 
-test-full: test test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout test-frameworks test-browser compat ## also run the long tests (several hours)
+test-full: test test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout test-archive test-frameworks test-browser compat ## also run the long tests (several hours)
 
 # Cluster tests start the release binary. The Python extension has no Rust tests.
 # Every target selects the same packages: another selection would change the unified features and recompile dependencies.
@@ -299,6 +299,10 @@ test-rollout: JOBS ?= 4
 test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=4 at once, or RUN=celery-hook
 	scripts/older.sh 9a82615f library >/dev/null
 	.venv/bin/python -m pytest $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
+
+test-archive: build ### take a service through scaling to zero and the loss of all disks, with its archive on a real S3 server: ROUNDS=10
+	@$(if $(SKIP_SETUP),:,scripts/setup.sh iproute2)
+	ROUNDS=$(ROUNDS) scripts/with-s3.sh .venv/bin/python -m pytest -v -raP --numprocesses=3 --maxschedchunk=1 tests/archive
 
 test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
 	.venv/bin/python -m pytest --numprocesses=$(THREADS) tests/operations
@@ -377,7 +381,7 @@ sim: setup ### deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n rep
 	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(LOCAL),--local-reads) $(if $(HOSTS),--hosts $(HOSTS)) $(addprefix --inject ,$(or $(BUG),$(PLANT))) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
-fuzz: TARGET ?= abi backup config import keys log records wire
+fuzz: TARGET ?= abi archive backup config import keys log records wire
 fuzz: setup ### fuzz untrusted input and on-disk formats: MINUTES=n per target, TARGET=name for one target
 	scripts/fuzz.sh $(MINUTES) $(TARGET)
 

@@ -137,3 +137,14 @@ def test_level_13_keeps_members_deduplication_key_celery_values_and_backup(tmp_p
         with celery_app("distkv", client.status().address) as app:
             assert app.backend.get_result("done") == 42
             assert take_task(app) == ("waiting", [2, 3])
+
+
+def test_an_archive_of_version_1_recovers_with_its_increments(tmp_path: Path) -> None:
+    run("tar", "-xf", Path(__file__).parent / "fixtures/archive-1.tar.xz", "-C", tmp_path)
+    with distkv.open(tmp_path / "data", ephemeral=True, cluster_name="shop", archive=tmp_path / "archive") as client:
+        stored = sorted((key, value, client.get_entry(key).revision) for key, value in client.scan(prefix="plain/"))
+        digest = hashlib.sha256(repr(stored).encode()).hexdigest()
+        assert (len(stored), digest) == (299, "f891b96af6594c8f0f8643265638289192e852be1eecaf96fd7a6de6ab85a3f8")
+        assert take_jobs(client.queue("mail")) == [(b"first", 1), (b"second", 1), (b"third", 1)]
+        assert keys_with_ttl(client) == {b"session"}
+        assert client.get("user/1/name") == b"Ada"

@@ -74,9 +74,9 @@ class TlsCluster:
             run(BINARY, "certs", "node", node.host, "--ca", ca, "--out", directory / node.tls.name)
         return ca
 
-    def start(self, tls=True):
+    def start(self, *flags, tls=True):
         for node in self.nodes:
-            node.launch(f"--join={self.endpoints}", "--bootstrap-expect=3", tls=tls)
+            node.launch(f"--join={self.endpoints}", "--bootstrap-expect=3", *flags, tls=tls)
         self.wait_healthy(tls)
 
     def wait_healthy(self, tls=True):

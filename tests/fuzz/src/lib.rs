@@ -11,6 +11,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod abi;
+mod archive;
 mod arguments;
 mod backup;
 mod config;
@@ -25,6 +26,7 @@ mod settings;
 mod wire;
 
 pub use abi::abi;
+pub use archive::archive;
 pub use backup::backup;
 pub use config::config;
 pub use import::import;

@@ -59,6 +59,11 @@ fn abi() {
 }
 
 #[test]
+fn archive() {
+    smoke_test("archive", fuzz::archive, 8000);
+}
+
+#[test]
 fn backup() {
     smoke_test("backup", fuzz::backup, 8000);
 }

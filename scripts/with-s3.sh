@@ -1,0 +1,45 @@
+#!/usr/bin/env bash
+# Runs a command beside a real S3 server, SeaweedFS, in a private network namespace: `scripts/with-s3.sh COMMAND...`.
+# The command finds the server and its keys in the usual variables. The first run installs it into the user's cache.
+set -euo pipefail
+
+version=4.18
+prefix=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/seaweedfs-$version
+
+if [ -z "${IN_S3_NAMESPACE:-}" ]; then
+    if [ ! -x "$prefix/bin/weed" ]; then
+        command -v micromamba >/dev/null || {
+            echo "with-s3: install micromamba, or put SeaweedFS $version at $prefix/bin/weed" >&2
+            exit 1
+        }
+        micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "seaweedfs=$version" >&2
+    fi
+    # The server opens several fixed ports. The namespace also keeps every request away from the network.
+    options=(--net)
+    [ "$EUID" = 0 ] || options+=(--map-root-user)
+    IN_S3_NAMESPACE=1 exec unshare "${options[@]}" "$0" "$@"
+fi
+
+ip link set lo up
+unset "${!AWS_@}"
+export AWS_ACCESS_KEY_ID=test-key AWS_SECRET_ACCESS_KEY=test-secret AWS_ENDPOINT_URL=http://127.0.0.1:8333
+data=$(mktemp -d)
+# It also binds sockets with fixed names in /tmp, so it gets its own.
+# shellcheck disable=SC2016
+TMPDIR=/tmp unshare --mount sh -c 'exec 3<"$1" && mount --bind "$0" /tmp && shift && exec /proc/self/fd/3 "$@"' "$data" "$prefix/bin/weed" \
+    server -dir=/tmp -ip=127.0.0.1 -s3 -s3.port.iceberg=0 -master.volumeSizeLimitMB=1024 -volume.max=50 >"$data/log" 2>&1 &
+server=$!
+trap 'kill -KILL "$server"; wait "$server" 2>/dev/null || true; rm -rf "$data"' EXIT
+
+# The shell waits for the server's master.
+for ((attempt = 0; ; attempt++)); do
+    buckets=$(printf 's3.bucket.create -name bucket\ns3.bucket.list\n' | timeout 20 "$prefix/bin/weed" shell -master=127.0.0.1:9333 2>&1) || true
+    if grep -qE '^[> ]*bucket\s+size' <<<"$buckets" && (: </dev/tcp/127.0.0.1/8333) 2>/dev/null; then break; fi
+    if [ "$attempt" -ge 30 ]; then
+        tail -n 20 "$data/log" >&2
+        echo "with-s3: the server did not start: $buckets" >&2
+        exit 1
+    fi
+    sleep 1
+done
+"$@"
