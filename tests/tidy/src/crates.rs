@@ -1,4 +1,4 @@
-//! Confines openraft, RocksDB and tonic to one layer each, so that replacing one changes only that layer.
+//! Confines openraft, RocksDB, tonic and object_store to one layer each, so that replacing one changes only that layer.
 
 use crate::source::{File, Token};
 
@@ -6,9 +6,14 @@ use crate::source::{File, Token};
 const RESTRICTED: &[(&[&str], &[&str])] = &[
     (&["openraft"], &["kvcore/src/raft/"]),
     (&["rocksdb", "librocksdb_sys"], &["kvcore/src/engine/rocks/", "tests/bench/"]),
+    (&["object_store", "hyper_rustls"], &["kvcore/src/archive/store/"]),
+    (
+        &["hyper_util"],
+        &["kvcore/src/rpc/", "kvcore/src/archive/store/http.rs", "kvcore/tests/it/tls_cluster.rs"],
+    ),
     // The listed tests use raw gRPC clients or check the schema.
     (
-        &["tonic", "tonic_prost", "prost", "prost_types", "http_body", "hyper", "hyper_util"],
+        &["tonic", "tonic_prost", "prost", "prost_types", "http_body", "hyper"],
         &[
             "kvcore/src/rpc/",
             "kvcore/tests/it/grpc.rs",
