@@ -152,6 +152,41 @@ async fn a_base_with_its_increments_equals_a_full_backup_at_the_same_cut() {
 }
 
 #[test]
+fn an_increment_has_exactly_the_changed_keys_however_dense_they_are() {
+    let dense_then_sparse = |n: usize| n < 20 || n.is_multiple_of(100);
+    let patterns: [fn(usize) -> bool; 4] =
+        [|_| true, |n| n % 3 == 1, |n| n % 50 == 7, dense_then_sparse];
+    for is_changed in patterns {
+        // The values fill several pages.
+        let (mut fixture, name) =
+            (Fixture::new(&ChangeBudget::new(1 << 20)), |n| format!("{n:04}"));
+        (0..1500).for_each(|n| drop(fixture.run(fixtures::put(&name(n), &"old".repeat(1000)))));
+        let (since, mut expected) = (fixture.index, Vec::new());
+        for n in (0..1500).filter(|n| is_changed(*n)) {
+            let (key, value) = (name(n), name(n).repeat(if n % 7 == 0 { 0 } else { 750 }));
+            fixture.run(if value.is_empty() {
+                fixtures::delete(&key)
+            } else {
+                fixtures::put(&key, &value)
+            });
+            expected.push((key.into_bytes(), value.is_empty(), value.into_bytes()));
+        }
+        let (mut cut, mut next, mut found) = (fixture.cut(), Some(Bytes::new()), Vec::new());
+        assert_eq!(cut.select_changes(since), Some(expected.len()));
+        while let Some(start) = next {
+            let (block, rest) = cut.changed_block(&start).unwrap();
+            let encoded = decompress(&block.compressed).unwrap();
+            let records = Record::decode(&encoded, true).unwrap();
+            found.extend(
+                records.iter().map(|it| (it.key.to_vec(), it.is_tombstone(), it.value.to_vec())),
+            );
+            next = rest;
+        }
+        assert!(found == expected);
+    }
+}
+
+#[test]
 fn changes_are_known_only_from_the_index_at_which_tracking_began() {
     let mut fixture = Fixture::new(&ChangeBudget::new(1 << 20));
     let changes = fixture.partition.changes.clone();

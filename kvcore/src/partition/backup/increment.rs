@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::changes::ChangeBudget;
 use super::export::Export;
 use crate::backup::{BLOCK_BYTES, Block, Record, Totals};
-use crate::engine::{Family, has_keys, keys};
+use crate::engine::{Family, Page, PageLimits, has_keys, keys};
 use crate::partition::expiry::record as expiry;
 use crate::partition::records::{self, split_stored};
 use crate::partition::replica::Replica;
@@ -14,6 +14,9 @@ use crate::types::{Error, Result};
 
 /// Bounds the time for which a block occupies a thread.
 const BLOCK_KEYS: usize = 8 * 1024;
+/// Keys are scanned if at least one in this many has changed, judging by a sample of the changed ones.
+const SCAN_RATIO: usize = 4;
+const SAMPLE_KEYS: usize = 12;
 
 impl Replica {
     /// Begins to track which keys change.
@@ -53,11 +56,22 @@ impl Export {
         let selected =
             self.selected.as_ref().ok_or_else(|| Error::internal("no keys are selected"))?;
         let (view, group) = (self.view.as_ref(), self.group());
-        let mut rest = selected.iter().skip(selected.partition_point(|key| &key[..] < start));
+        let (_, rest) = selected.split_at(selected.partition_point(|key| &key[..] < start));
+        let wanted = rest.get(..BLOCK_KEYS).unwrap_or(rest);
+        let page = self.page_if_dense(wanted)?;
         let may_expire = has_keys(view, Family::Meta, keys::expiry_range(group))?;
         let (mut encoded, mut totals) = (Vec::new(), Totals::default());
-        for key in rest.by_ref().take(BLOCK_KEYS) {
-            let stored = view.get(Family::Data, &keys::data(group, key))?;
+        for (count, key) in wanted.iter().enumerate() {
+            let name = keys::data(group, key);
+            let found =
+                page.as_ref().map(|it| (it, it.items.binary_search_by(|it| it.key[..].cmp(&name))));
+            let stored = match found {
+                Some((page, Ok(at))) => page.items.get(at).map(|it| it.value.clone()),
+                Some((page, Err(at))) if at < page.items.len() || !page.more => None,
+                // The page has ended. If it has paid off, the next block reads another.
+                Some((page, _)) if count * SCAN_RATIO > page.items.len() => break,
+                _ => view.get(Family::Data, &name)?,
+            };
             let mut record = Record::tombstone(key);
             if let Some((revision, value)) = stored.as_deref().map(split_stored).transpose()? {
                 let expiries =
@@ -74,6 +88,23 @@ impl Export {
                 break;
             }
         }
-        Ok((Block::compress(&encoded, totals), rest.next().cloned()))
+        Ok((Block::compress(&encoded, totals), rest.get(totals.keys as usize).cloned()))
+    }
+
+    /// The first page of the range that sorted keys span, if they are a large share of it. It costs far less than their lookups.
+    fn page_if_dense(&self, wanted: &[Bytes]) -> Result<Option<Page>> {
+        let (Some(first), Some(sampled), Some(last)) =
+            (wanted.first(), wanted.get(SAMPLE_KEYS), wanted.last())
+        else {
+            return Ok(None);
+        };
+        let until = |end: &[u8], items, bytes| {
+            let range = keys::data(self.group(), first)..keys::data(self.group(), end);
+            self.view.page(Family::Data, range, false, PageLimits::of(items * SCAN_RATIO, bytes))
+        };
+        if until(sampled, SAMPLE_KEYS, BLOCK_BYTES / 8)?.more {
+            return Ok(None);
+        }
+        until(&[&last[..], &[0]].concat(), BLOCK_KEYS, BLOCK_BYTES).map(Some)
     }
 }
