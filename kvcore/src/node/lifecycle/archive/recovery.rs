@@ -141,6 +141,7 @@ impl Recovery {
             Some(point) => Mutex::new(Some(self.download(&archive, point).await?)),
             None => Mutex::default(),
         };
+        waiting.set(format_args!("the archive to accept a claim archive=`{}`", archive.location()));
         let name = self.options.cluster_name.clone().unwrap_or_default();
         let claim =
             Claim { name, cluster: self.cluster.to_string(), joins, predecessor: point.clone() };
