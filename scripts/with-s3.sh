@@ -31,10 +31,17 @@ TMPDIR=/tmp unshare --mount sh -c 'exec 3<"$1" && mount --bind "$0" /tmp && shif
 server=$!
 trap 'kill -KILL "$server"; wait "$server" 2>/dev/null || true; rm -rf "$data"' EXIT
 
+# The server listens before it can store an object.
+stores() {
+    curl --silent --fail --max-time 20 --output /dev/null --aws-sigv4 aws:amz:us-east-1:s3 --request PUT --data probe \
+        --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" --header x-amz-content-sha256:UNSIGNED-PAYLOAD \
+        --header content-type:text/plain --noproxy '*' "$AWS_ENDPOINT_URL/bucket/probe"
+}
+
 # The shell waits for the server's master.
 for ((attempt = 0; ; attempt++)); do
     buckets=$(printf 's3.bucket.create -name bucket\ns3.bucket.list\n' | timeout 20 "$prefix/bin/weed" shell -master=127.0.0.1:9333 2>&1) || true
-    if grep -qE '^[> ]*bucket\s+size' <<<"$buckets" && (: </dev/tcp/127.0.0.1/8333) 2>/dev/null; then break; fi
+    if grep -qE '^[> ]*bucket\s+size' <<<"$buckets" && stores; then break; fi
     if [ "$attempt" -ge 30 ]; then
         tail -n 20 "$data/log" >&2
         echo "with-s3: the server did not start: $buckets" >&2

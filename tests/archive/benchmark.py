@@ -44,14 +44,14 @@ def cpu_seconds(service: Service) -> float:
     return sum(int(it[11]) + int(it[12]) for it in fields) / os.sysconf("SC_CLK_TCK")
 
 
-def put_rate(service: Service, batch: int, seconds: float) -> float:
+def put_rate(service: Service, batch: int, keys: int, seconds: float) -> float:
     """Puts per second of 256-byte values to random keys."""
     values, end = [os.urandom(256) for _ in range(KEYS)], time.monotonic() + seconds
 
     def caller(db: distkv.Client) -> int:
         count = 0
         while time.monotonic() < end:
-            db.put_many({f"key/{n:08}": values[n] for n in random.sample(range(KEYS), batch)})
+            db.put_many({f"key/{n:08}": values[n % KEYS] for n in random.sample(range(keys), batch)})
             count += batch
         return count
 
@@ -60,15 +60,17 @@ def put_rate(service: Service, batch: int, seconds: float) -> float:
 
 
 def writes() -> None:
-    """Alternates three runs of 20 s with and without an archive."""
-    for batch in 1, BATCH:
+    """Alternates three runs of 20 s with and without an archive. A key is archived once in an interval at most."""
+    for batch, keys in (1, KEYS), (BATCH, KEYS), (BATCH, 10 * KEYS):
         rates: dict[bool, list[float]] = {False: [], True: []}
         for archived in [False, True] * 3:
             with running(counted=False) if archived else running(counted=False, archive=None) as service:
-                rates[archived].append(put_rate(service, batch, 20))
+                # Until the first increment, the archive has nothing to do.
+                put_rate(service, batch, keys, 10)
+                rates[archived].append(put_rate(service, batch, keys, 20))
         plain, with_archive = (statistics.median(rates[it]) for it in (False, True))
         runs = {it: [round(rate) for rate in found] for it, found in rates.items()}
-        print(f"{CALLERS} callers, batches of {batch}: {with_archive / plain:.0%} of the rate (target 90%); {runs}")
+        print(f"batches of {batch}, {keys} keys: {with_archive / plain:.0%} of the rate (target 90%); {runs}")
 
 
 def increments() -> None:

@@ -116,7 +116,7 @@ bench-backup: $(BINARY) ### check the targets of backup and restore; needs about
 bench-scaling: $(BINARY) ### check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (8 minutes, 12 GiB of disk): RATE=n calls a second during the split
 	$(ON_DISK) $(BENCH) scale-out; $(BENCH) split $(if $(RATE),-- --rate $(RATE))
 
-bench-archive: build ### the archive on a local S3 server: write rate, increments, recovery of 1 GiB, requests (10 minutes)
+bench-archive: build ### the archive on a local S3 server: write rate, increments, recovery of 1 GiB, requests (15 minutes)
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh iproute2)
 	$(ON_DISK) scripts/with-s3.sh .venv/bin/python tests/archive/benchmark.py $(STEPS)
 
