@@ -30,12 +30,28 @@ public data class HealthReport(
     val backupAgeMs: Long?,
     val archiveLagMs: Long?,
 ) {
-    public constructor(problems: List<String>, warnings: List<String>, clockSkewMs: Long?, backupAgeMs: Long?) : this(problems, warnings, clockSkewMs, backupAgeMs, null)
+    public constructor(problems: List<String>, warnings: List<String>, clockSkewMs: Long?, backupAgeMs: Long?) : this(
+        problems,
+        warnings,
+        clockSkewMs,
+        backupAgeMs,
+        null,
+    )
 
-    internal constructor(fields: HealthReportFields) : this(fields.problems, fields.warnings, fields.clockSkewMs, fields.backupAgeMs, fields.archiveLagMs)
+    internal constructor(fields: HealthReportFields) : this(
+        fields.problems,
+        fields.warnings,
+        fields.clockSkewMs,
+        fields.backupAgeMs,
+        fields.archiveLagMs,
+    )
 
-    public fun copy(problems: List<String> = this.problems, warnings: List<String> = this.warnings, clockSkewMs: Long? = this.clockSkewMs, backupAgeMs: Long? = this.backupAgeMs): HealthReport =
-        HealthReport(problems, warnings, clockSkewMs, backupAgeMs, archiveLagMs)
+    public fun copy(
+        problems: List<String> = this.problems,
+        warnings: List<String> = this.warnings,
+        clockSkewMs: Long? = this.clockSkewMs,
+        backupAgeMs: Long? = this.backupAgeMs,
+    ): HealthReport = HealthReport(problems, warnings, clockSkewMs, backupAgeMs, archiveLagMs)
 
     override fun equals(other: Any?): Boolean = other is HealthReport && compared() == other.compared()
 
