@@ -284,7 +284,7 @@ PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
 test-python: build ### the Python tests
 	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
 
-test-compat: build ### the part of `compat` that needs no build of a release
+test-compat: build $(UNIFFI) ### the part of `compat` that needs no build of a release
 	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
 
 compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and data of every release against this version

@@ -75,9 +75,18 @@ fi
 for tool in cc c++ ar ranlib; do
     flags=
     [[ $tool != c* ]] || flags="-target $zig -g0 -fno-sanitize=undefined$frameworks"
+    # Zig lacks --exclude-libs, so the symbols of dependencies are taken off the list of exports.
     cat >"$toolchain/$tool" <<END
 #!/usr/bin/env bash
-exec cargo-zigbuild zig $tool -- $flags "\$@"
+kept=()
+for argument; do
+    case \$argument in
+    -Wl,--version-script=*) exports=\${argument#*=} ;;
+    -Wl,--exclude-libs=ALL) sed -i -E '/^ +\w+;\$/{/distkv|PyInit/I!d}' "\$exports" && continue ;;
+    esac
+    kept+=("\$argument")
+done
+exec cargo-zigbuild zig $tool -- $flags "\${kept[@]}"
 END
     chmod +x "$toolchain/$tool"
 done
