@@ -18,7 +18,9 @@ mod timers;
 mod tuning;
 
 pub use archive::ArchiveOptions;
-pub(crate) use archive::{Bucket, Cloud, is_url};
+#[cfg(feature = "archive")]
+pub(crate) use archive::Cloud;
+pub(crate) use archive::{Bucket, is_url};
 pub use cluster::{ClusterConfig, Founding};
 pub(crate) use node::{DEFAULT_LISTEN, is_dns_name, listen_address};
 pub use node::{NodeConfig, check_address, weight_milli};
