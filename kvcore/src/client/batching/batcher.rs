@@ -6,6 +6,7 @@
 //! a `Pacer` spaces the requests instead. Puts with a TTL have their own batches, which are commits.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ impl Client {
         self.enqueue_put(partition, put, MAX_WAIT.min(timeout / 4)).unwrap_or_else(|put| {
             let client = self.clone();
             BatchTask::spawn(Box::pin(async move {
-                client.batcher.unless_closed(client.send_single_put(partition, *put, None)).await;
+                client.batcher.unless_closed(client.send_single_put(partition, *put)).await;
             }))
         })
     }
@@ -110,10 +111,9 @@ impl Client {
         let (client, slot, puts) = (self.clone(), queue.send_slot.clone(), batch.clone());
         let pacer = queue.pacer.clone();
         let task = BatchTask::spawn(Box::pin(async move {
-            client
-                .batcher
-                .unless_closed(client.flush_puts(partition, slot, pacer, puts, max_wait))
-                .await;
+            // Pinned here, or the task would have room for it twice.
+            let flush = pin!(client.flush_puts(partition, slot, pacer, puts, max_wait));
+            client.batcher.unless_closed(flush).await;
         }));
         queue.open = (Arc::downgrade(&batch), Arc::downgrade(&task));
         drop(queues);
@@ -153,14 +153,19 @@ impl Client {
             (std::mem::take(&mut state.puts), state.deadlines.1)
         };
         puts.retain(|put| !put.is_cancelled());
-        let mut in_flight = (!puts.is_empty()).then(|| pacer.begin());
-        if puts.len() > 1 {
-            puts = self.send_put_batch(partition, puts, deadline, in_flight.take()).await;
+        let Some(last) = puts.pop() else { return };
+        if puts.is_empty() {
+            // Its caller alone owns this task, so cancellation ends it.
+            let (in_flight, remaining) = (pacer.begin(), last.remaining());
+            let outcome = self.put_unbatched(partition, &last, remaining).await;
+            if outcome.is_ok() {
+                in_flight.succeeded();
+            }
+            return last.finish(outcome);
         }
-        join_all(
-            puts.into_iter().map(|put| self.send_single_put(partition, put, in_flight.take())),
-        )
-        .await;
+        puts.push(last);
+        let rest = Box::pin(self.send_put_batch(partition, puts, deadline, pacer.begin())).await;
+        join_all(rest.into_iter().map(|put| self.send_single_put(partition, put))).await;
     }
 
     /// Sends puts as one command and delivers the results. Returns the puts that must be sent individually.
@@ -172,7 +177,7 @@ impl Client {
         partition: PartitionId,
         puts: Vec<PendingPut>,
         deadline: Instant,
-        in_flight: Option<InFlight>,
+        in_flight: InFlight,
     ) -> Vec<PendingPut> {
         let mut attempts: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         let rebuild = |mutation: &mut Mutation| {
@@ -202,7 +207,7 @@ impl Client {
             Err(error) if error.is_blocked() && !error.kind().maybe_applied() => return puts,
             Err(error) => Err(error),
         };
-        if let (Ok(_), Some(in_flight)) = (&outcomes, in_flight) {
+        if outcomes.is_ok() {
             in_flight.succeeded();
         }
         let indexes = outcomes.as_ref().ok().and_then(|outcomes| attempts.remove(&outcomes.len()));
@@ -244,24 +249,13 @@ impl Client {
         commit.map(only).boxed()
     }
 
-    async fn send_single_put(
-        &self,
-        partition: PartitionId,
-        mut put: PendingPut,
-        in_flight: Option<InFlight>,
-    ) {
-        let remaining = put.deadline.saturating_duration_since(Instant::now());
-        let request = self.put_unbatched(partition, &put, remaining);
+    async fn send_single_put(&self, partition: PartitionId, mut put: PendingPut) {
+        let request = self.put_unbatched(partition, &put, put.remaining());
         let Some(responder) = &mut put.responder else { return };
         tokio::select! {
             biased;
             () = responder.closed() => {}
-            outcome = request => {
-                if let (Ok(_), Some(in_flight)) = (&outcome, in_flight) {
-                    in_flight.succeeded();
-                }
-                put.finish(outcome);
-            }
+            outcome = request => put.finish(outcome),
         }
     }
 }

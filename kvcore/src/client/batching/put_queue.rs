@@ -99,6 +99,10 @@ impl PendingPut {
         self.key.len() + self.value.len()
     }
 
+    pub(super) fn remaining(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
     pub(super) fn change(&self) -> Change {
         Change::Put { key: self.key.clone(), value: self.value.clone() }
     }

@@ -7,6 +7,7 @@ pub use super::change::{Change, Written};
 use super::coordination::Coordination;
 pub use super::outcome::Outcome;
 use super::transaction::{Access, AttemptId, Check, Part, Priority, Step, Votes};
+use crate::types::Copier;
 use crate::types::expiry::Expiries;
 use crate::types::ids::{Revision, SessionId};
 use crate::types::share::Owner;
@@ -208,12 +209,20 @@ impl<B: AsRef<[u8]>> Mutation<B> {
     }
 }
 
-fn detached(changes: Vec<Change>) -> Vec<Change> {
-    let changes = changes.into_iter().map(|change| match change {
-        Change::Put { key, value } => Change::Put { key: copied(&key), value: copied(&value) },
-        Change::Delete { key } => Change::Delete { key: copied(&key) },
-    });
-    changes.collect()
+fn detached(mut changes: Vec<Change>) -> Vec<Change> {
+    let (mut copier, expected) = (Copier::default(), changes.iter().map(Change::weight).sum());
+    let mut copy = |bytes: &mut Bytes| {
+        if bytes.len() < LARGE {
+            *bytes = copier.copy(bytes, expected);
+        }
+    };
+    for change in &mut changes {
+        match change {
+            Change::Put { key, value } => [key, value].into_iter().for_each(&mut copy),
+            Change::Delete { key } => copy(key),
+        }
+    }
+    changes
 }
 
 fn copied(bytes: &Bytes) -> Bytes {
