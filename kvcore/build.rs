@@ -1,4 +1,4 @@
-//! Checks the target, and generates Rust code from `proto/` without a system `protoc`.
+//! Checks the target, compiles the extension of RocksDB, and generates Rust code from `proto/` without a system `protoc`.
 #![allow(clippy::print_stdout)] // cargo reads directives from stdout
 
 use std::error::Error;
@@ -21,6 +21,9 @@ const FILES: [&str; 9] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     check_target()?;
+    println!("cargo:rustc-check-cfg=cfg(rocksdb_extension)");
+    #[cfg(feature = "rocksdb")]
+    compile_extension()?;
     // A symbolic link in a checkout, which `cargo package` and `cargo vendor` follow.
     let root = Path::new("proto");
     println!("cargo:rerun-if-changed=build.rs");
@@ -76,6 +79,38 @@ fn check_target() -> Result<(), Box<dyn Error>> {
     {
         return Err(format!("{cause}; build with CXX=clang++ CXXFLAGS='{needed}'").into());
     }
+    Ok(())
+}
+
+/// The C++ API has no stable ABI, so this needs the headers of exactly the RocksDB that is linked.
+#[cfg(feature = "rocksdb")]
+fn compile_extension() -> Result<(), Box<dyn Error>> {
+    const SOURCE: &str = "src/engine/rocks/extension.cc";
+    println!("cargo:rerun-if-changed={SOURCE}");
+    let read = |name: &str| {
+        println!("cargo:rerun-if-env-changed={name}");
+        std::env::var(name).unwrap_or_default()
+    };
+    if read("CARGO_CFG_TARGET_OS") != "linux" || read("CARGO_CFG_TARGET_POINTER_WIDTH") != "64" {
+        return Ok(());
+    }
+    let headers = Path::new(&read("DEP_ROCKSDB_CARGO_MANIFEST_DIR")).join("rocksdb/include");
+    let version = |headers: &Path| std::fs::read(headers.join("rocksdb/version.h"));
+    if !read("ROCKSDB_LIB_DIR").is_empty()
+        && version(Path::new(&read("ROCKSDB_INCLUDE_DIR"))).ok() != Some(version(&headers)?)
+    {
+        return Ok(());
+    }
+    cc::Build::new()
+        .cpp(true)
+        .cpp_link_stdlib(None)
+        .std("c++20")
+        .define("NDEBUG", "1")
+        .flags(["-fno-rtti", "-fvisibility=hidden", "-isystem"])
+        .flag(headers)
+        .file(SOURCE)
+        .try_compile("kvcore_rocksdb_extension")?;
+    println!("cargo:rustc-cfg=rocksdb_extension");
     Ok(())
 }
 

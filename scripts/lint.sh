@@ -16,7 +16,7 @@ if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
     exit 1
 fi
 
-python=() typed=() shell=() c=() cpp=() kotlin=() java=() swift=() javascript=()
+python=() typed=() shell=() c=() cpp=() extension=() kotlin=() java=() swift=() javascript=()
 while IFS= read -r -d '' file; do
     [ -f "$file" ] || continue
     case $file in
@@ -30,6 +30,7 @@ while IFS= read -r -d '' file; do
     *.sh) shell+=("$file") ;;
     *.c | *.h) c+=("$file") ;;
     *.cpp | *.hpp) cpp+=("$file") ;;
+    *.cc) extension+=("$file") ;;
     *.kt | *.kts) kotlin+=("$file") ;;
     *.java) java+=("$file") ;;
     *.js) javascript+=("$file") ;;
@@ -44,6 +45,8 @@ run_ruff() { .venv/bin/ruff check --quiet --no-cache "$@" && .venv/bin/ruff form
 run_mypy() { .venv/bin/mypy --config-file python/pyproject.toml --follow-imports silent --cache-dir dist/mypy "$@"; }
 run_shellcheck() { shellcheck --external-sources "$@"; }
 run_clang_tidy_c() { clang-tidy --quiet "$@" -- -x c -std=c11 -Iinclude; }
+
+run_clang_tidy_rocksdb() { clang-tidy --quiet "$@" -- -std=c++20 -DNDEBUG -isystem "$(scripts/rocksdb.sh)/include"; }
 
 # This takes minutes, so a pass is cached until the tool, its settings or any C or C++ file changes.
 run_clang_tidy_cpp() {
@@ -106,6 +109,7 @@ lint mypy "${typed[@]}"
 lint shellcheck "${shell[@]}"
 lint clang_tidy_c "${c[@]}"
 lint clang_tidy_cpp "${cpp[@]}"
+lint clang_tidy_rocksdb "${extension[@]}"
 lint ktlint "${kotlin[@]}"
 lint google_java_format "${java[@]}"
 lint swift_format "${swift[@]}"

@@ -257,6 +257,10 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         self.read(family, key, |engine| engine.get_cached(family, key))
     }
 
+    fn get_resident(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        self.read(family, key, |engine| engine.get_resident(family, key))
+    }
+
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         self.shared.engine.get_persisted(family, key)
     }

@@ -119,6 +119,15 @@ pub trait Engine: Send + Sync + Debug + 'static {
         self.get(family, key).map(Some)
     }
 
+    /// As [`get_cached`](Engine::get_cached), but it may also read from the page cache, which takes several times as long.
+    ///
+    /// # Errors
+    /// As [`get`](Engine::get).
+    #[doc(hidden)]
+    fn get_resident(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        self.get_cached(family, key)
+    }
+
     /// The value that a restart after power loss would find; it lags [`get`] until the next flush. For a volatile
     /// engine it equals [`get`].
     ///

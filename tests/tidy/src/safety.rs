@@ -13,6 +13,7 @@ const UNSAFE: &[&str] = &[
     "examples/standalone/src/malloc.rs",
     "kvcore/src/api/process/exit.rs",
     "kvcore/src/api/process/fork.rs",
+    "kvcore/src/engine/rocks/extension.rs",
     "kvcore/src/engine/rocks/owner.rs",
     "kvcore/src/types/os/apple.rs",
     "kvcore/src/types/os/credentials.rs",

@@ -155,6 +155,10 @@ impl Engine for DiskEngine {
         self.engine()?.get_cached(family, key)
     }
 
+    fn get_resident(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        self.engine()?.get_resident(family, key)
+    }
+
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         self.engine()?.get_persisted(family, key)
     }

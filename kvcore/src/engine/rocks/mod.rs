@@ -21,12 +21,16 @@
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
 //! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only. `threads` prepares RocksDB for a fork.
-//! `owner` makes its background jobs act as the directory's owner in a process that runs as root.
+//! `owner` makes its background jobs act as the directory's owner in a process that runs as root. `extension` lets gets
+//! read from the page cache without blocking.
 
 mod backlog;
 mod disk;
 mod error;
 mod export;
+#[cfg(rocksdb_extension)]
+#[allow(unsafe_code)]
+mod extension;
 mod import;
 mod options;
 #[allow(unsafe_code)]
@@ -97,6 +101,8 @@ pub struct RocksEngine {
     directory: PinnedPath,
     writes: WriteOptions,
     cached: ReadOptions,
+    #[cfg(rocksdb_extension)]
+    resident: ReadOptions,
     failure: Failure,
     backlog: Backlog,
     reclaim: Reclaim,
@@ -134,6 +140,8 @@ impl RocksEngine {
             directory: PinnedPath::open(dir)?,
             writes,
             cached,
+            #[cfg(rocksdb_extension)]
+            resident: extension::without_waiting(),
             failure: Failure::default(),
             backlog: Backlog::new(),
             reclaim: Reclaim::default(),
@@ -256,6 +264,18 @@ impl Engine for RocksEngine {
             Ok(Some(value)) if value.is_empty() => Ok(None),
             Ok(value) => Ok(Some(value.map(Bytes::from))),
             Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
+            Err(error) => Err(error::on_read(error)),
+        }
+    }
+
+    #[cfg(rocksdb_extension)]
+    fn get_resident(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        if extension::is_reading() {
+            return self.get_cached(family, key);
+        }
+        match self.database.get_cf_opt(handle(&self.database, family)?, key, &self.resident) {
+            Ok(value) => Ok(Some(value.map(Bytes::from))),
+            Err(error) if error.kind() == rocksdb::ErrorKind::TimedOut => Ok(None),
             Err(error) => Err(error::on_read(error)),
         }
     }

@@ -145,6 +145,8 @@ impl RocksOptions {
         options.set_bytes_per_sync(MIB as u64);
         // Old files are deleted by a background thread, not by the thread that drops the last view.
         options.set_avoid_unnecessary_blocking_io(true);
+        #[cfg(rocksdb_extension)]
+        super::extension::extend_database(&mut options);
         Ok(options)
     }
 }
@@ -229,6 +231,8 @@ fn family_options(table_bytes: usize, table_options: &BlockBasedOptions) -> Opti
     options.set_level_zero_file_num_compaction_trigger(COMPACTION_TRIGGER);
     options.set_level_zero_slowdown_writes_trigger(STALL as i32);
     options.set_block_based_table_factory(table_options);
+    #[cfg(rocksdb_extension)]
+    super::extension::extend_family(&mut options);
     options
 }
 
@@ -246,6 +250,7 @@ fn table_options() -> BlockBasedOptions {
     table_options.set_pin_top_level_index_and_filter(true);
     // A long key fills a block, so it has its own index entry. Without prefix compression and space for several such
     // entries in a partition, both levels of the index would repeat every key, and the top level stays in memory.
+    // The extension solves that in another way, and makes the partitions smaller.
     table_options.set_index_block_restart_interval(16);
     table_options.set_metadata_block_size(2 * limits::KEY_BYTES);
     table_options
