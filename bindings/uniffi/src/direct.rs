@@ -1,13 +1,13 @@
-//! A fast path for `get` that bypasses uniffi.
+//! A fast path for `get` and `put` that bypasses uniffi.
 //!
 //! uniffi passes structs, which cost microseconds each on the JVM, and polls a future, which Swift and Kotlin resume on
 //! another thread even if the result is ready at once. These C functions pass only numbers and arrays:
 //!
 //! ```text
-//! get = distkv_direct_get(client, key, .., answer)    often completes immediately
-//! distkv_direct_wait(get, callback, context)          otherwise: calls back once, on completion
-//! distkv_direct_answer(get, answer)                   fetches the result
-//! distkv_direct_end(get)                              always required; also cancels, like distkv_direct_cancel(get)
+//! call = distkv_direct_get(client, key, .., answer)   or distkv_direct_put; a get often completes immediately
+//! distkv_direct_wait(call, callback, context)         otherwise: calls back once, on completion
+//! distkv_direct_answer(call, answer)                  fetches the result
+//! distkv_direct_end(call)                             always required; also cancels, like distkv_direct_cancel(call)
 //! ```
 //!
 //! `Direct.kt` and `direct.h` declare these functions by hand, so both packages check [`VERSION`] before the first call.
@@ -16,12 +16,14 @@
 use std::sync::OnceLock;
 use std::{ptr, slice};
 
-use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Op, Prefer};
+use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision};
 
 use crate::call::guard;
 use crate::client::ClientHandle;
 use crate::error::Failure;
+use crate::expiry::Expiry;
 use crate::number::{narrow, time, to_i64};
+use crate::options;
 
 /// The ABI version. Increment it when a signature or its meaning changes; both packages state the version they expect.
 const VERSION: i64 = 1;
@@ -32,48 +34,100 @@ pub extern "C" fn distkv_direct_version() -> i64 {
     VERSION
 }
 
-/// A `get` in flight, and later its result. Thread-safe.
-pub struct Get {
-    op: Op<Option<Entry>>,
+/// A call in flight, and later its result. Thread-safe.
+pub struct Call {
+    op: Operation,
     /// Owns the buffer that the result points to.
     bytes: OnceLock<Bytes>,
 }
 
-/// The result of a `get`. All fields have the same size, so the JVM can read them as an array.
+enum Operation {
+    Get(Op<Option<Entry>>),
+    Put(Op<Revision>),
+}
+
+/// The result of a call. All fields have the same size, so the JVM can read them as an array.
 #[repr(C)]
-pub struct GetResult {
+pub struct Answer {
     /// -1 if pending, 0 on success, otherwise the error code.
     code: i64,
-    /// The revision that wrote the value; 0 if the key is absent.
+    /// The revision that wrote the value; 0 if the key is absent. For an error, that of a conflict, or else -1.
     revision: i64,
     /// The number of the read's [`Consistency`].
     consistency: i64,
-    /// The value, or the UTF-8 error message. Valid until the `get` is freed.
+    /// The value, or the UTF-8 error message. Valid until the call is freed.
     bytes: *const u8,
     /// The length of `bytes`.
     length: i64,
 }
 
-impl Get {
-    fn take_result(&self) -> GetResult {
-        let (code, revision, consistency, bytes) = match self.op.take() {
+/// The options of a put, which the JVM also passes as an array.
+#[repr(C)]
+pub struct PutOptions {
+    /// From the lowest bit: whether each of the following is set, then `if_absent` and `keep_ttl`.
+    flags: i64,
+    timeout_ms: i64,
+    if_revision: i64,
+    ttl_ms: i64,
+    lease: i64,
+}
+
+impl Call {
+    /// Hands a call to the host, with its result if that is ready at once.
+    ///
+    /// # Safety
+    /// `answer` is writable.
+    unsafe fn begin(op: Operation, answer: *mut Answer) -> *mut Call {
+        let call = Box::new(Call { op, bytes: OnceLock::new() });
+        // SAFETY: the caller guarantees that `answer` is writable.
+        unsafe { answer.write(call.take_result()) };
+        Box::into_raw(call)
+    }
+
+    fn take_result(&self) -> Answer {
+        let found = |entry: Entry| (entry.revision, entry.consistency.number().into(), entry.value);
+        let result = match &self.op {
+            Operation::Get(op) => {
+                op.take().map(|it| it.map(|it| it.map(found).unwrap_or_default()))
+            }
+            Operation::Put(op) => {
+                op.take().map(|it| it.map(|revision| (revision, 0, Bytes::new())))
+            }
+        };
+        let (code, revision, consistency, bytes) = match result {
             None => {
                 let bytes = ptr::null();
-                return GetResult { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
+                return Answer { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
             }
-            Some(Ok(None)) => (0, 0, 0, Bytes::new()),
-            Some(Ok(Some(entry))) => {
-                (0, to_i64(entry.revision), entry.consistency.number().into(), entry.value)
-            }
+            Some(Ok((revision, consistency, value))) => (0, to_i64(revision), consistency, value),
             Some(Err(error)) => {
                 let failure = Failure::from(error);
-                (failure.code.into(), 0, 0, failure.detail.into())
+                (failure.code.into(), failure.revision.unwrap_or(-1), 0, failure.detail.into())
             }
         };
         let bytes = self.bytes.get_or_init(|| bytes);
         let (bytes, length) = (bytes.as_ptr(), to_i64(bytes.len()));
-        GetResult { code, revision, consistency, bytes, length }
+        Answer { code, revision, consistency, bytes, length }
     }
+
+    fn cancel(&self) {
+        match &self.op {
+            Operation::Get(op) => op.cancel(),
+            Operation::Put(op) => op.cancel(),
+        }
+    }
+}
+
+/// Copies an argument.
+///
+/// # Safety
+/// `bytes` has `length` bytes.
+unsafe fn copy(name: &str, bytes: *const u8, length: i64) -> Result<Bytes> {
+    Ok(match narrow(name, length)? {
+        0 => Bytes::new(),
+        // SAFETY: the caller guarantees the length.
+        length => Bytes::copy_from_slice(unsafe { slice::from_raw_parts(bytes, length) }),
+    })
 }
 
 /// Starts a read, and writes its result if it is ready at once. Free the returned handle with [`distkv_direct_end`].
@@ -88,72 +142,110 @@ pub unsafe extern "C" fn distkv_direct_get(
     timeout_ms: i64,
     consistency: i64,
     nearest: i64,
-    answer: *mut GetResult,
-) -> *mut Get {
+    answer: *mut Answer,
+) -> *mut Call {
     let get = || {
-        let key = match narrow("key", length)? {
-            0 => Bytes::new(),
-            // SAFETY: the caller guarantees that `key` has `length` bytes.
-            length => Bytes::copy_from_slice(unsafe { slice::from_raw_parts(key, length) }),
-        };
+        // SAFETY: the caller holds the handle, and guarantees that `key` has `length` bytes.
+        let (client, key) = unsafe { (&(*client).client, copy("key", key, length)?) };
         let options = CallOptions {
             timeout: Some(time("timeout", timeout_ms)?),
             consistency: Consistency::from_number(narrow("consistency", consistency)?)?,
             prefer: if nearest == 0 { Prefer::Leader } else { Prefer::Nearest },
             ..CallOptions::default()
         };
-        // SAFETY: the caller holds the handle.
-        Ok(unsafe { &*client }.client.get(key, options))
+        Ok(client.get(key, options))
     };
     let op = guard(get).unwrap_or_else(|error| Op::ready(Err(error)));
-    let get = Box::new(Get { op, bytes: OnceLock::new() });
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { answer.write(get.take_result()) };
-    Box::into_raw(get)
+    unsafe { Call::begin(Operation::Get(op), answer) }
+}
+
+/// As [`distkv_direct_get`], for a put without a fence.
+///
+/// # Safety
+/// As for [`distkv_direct_get`]; `value` has `value_length` bytes, and `options` is readable.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn distkv_direct_put(
+    client: *const ClientHandle,
+    key: *const u8,
+    key_length: i64,
+    value: *const u8,
+    value_length: i64,
+    options: *const PutOptions,
+    answer: *mut Answer,
+) -> *mut Call {
+    let put = || {
+        // SAFETY: the caller holds the handle, and guarantees the other arguments.
+        let (client, given, key, value) = unsafe {
+            (
+                &(*client).client,
+                &*options,
+                copy("key", key, key_length)?,
+                copy("value", value, value_length)?,
+            )
+        };
+        let is_set = |bit: u32| given.flags >> bit & 1 == 1;
+        let options = options::CallOptions {
+            timeout_ms: is_set(0).then_some(given.timeout_ms),
+            consistency: None,
+            prefer: None,
+            if_revision: is_set(1).then_some(given.if_revision),
+            if_absent: is_set(4),
+        };
+        let (ttl_ms, lease) = (is_set(2).then_some(given.ttl_ms), is_set(3).then_some(given.lease));
+        let expiry = Expiry { ttl_ms, lease, keep_ttl: is_set(5) }.try_into()?;
+        Ok(client.put_with(key, value, expiry, None, options.options()?))
+    };
+    let op = guard(put).unwrap_or_else(|error| Op::ready(Err(error)));
+    // SAFETY: the caller guarantees that `answer` is writable.
+    unsafe { Call::begin(Operation::Put(op), answer) }
 }
 
 /// Calls `callback` once with `context`: immediately if the result is ready, otherwise later on a library thread. The
 /// signature is that of uniffi's callbacks.
 ///
 /// # Safety
-/// `get` was returned by [`distkv_direct_get`], and has not been freed.
+/// `call` was returned by [`distkv_direct_get`] or [`distkv_direct_put`], and has not been freed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_wait(
-    get: *const Get,
+    call: *const Call,
     callback: extern "C" fn(u64, i8),
     context: u64,
 ) {
-    // SAFETY: `get` has not been freed.
-    unsafe { &*get }.op.on_ready(move || callback(context, 0));
+    let ready = move || callback(context, 0);
+    // SAFETY: `call` has not been freed.
+    match unsafe { &(*call).op } {
+        Operation::Get(op) => op.on_ready(ready),
+        Operation::Put(op) => op.on_ready(ready),
+    }
 }
 
-/// Writes the result of a `get` to `answer`. The result can be taken only once.
+/// Writes the result of a call to `answer`. The result can be taken only once.
 ///
 /// # Safety
 /// As for [`distkv_direct_wait`]; `answer` is writable.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn distkv_direct_answer(get: *const Get, answer: *mut GetResult) {
-    // SAFETY: `get` has not been freed, and `answer` is writable.
-    unsafe { answer.write((*get).take_result()) };
+pub unsafe extern "C" fn distkv_direct_answer(call: *const Call, answer: *mut Answer) {
+    // SAFETY: `call` has not been freed, and `answer` is writable.
+    unsafe { answer.write((*call).take_result()) };
 }
 
-/// Cancels a `get`. If still pending, it fails with `Cancelled` and its callback runs.
+/// Cancels a call. If still pending, it fails with `Cancelled` and its callback runs.
 ///
 /// # Safety
 /// As for [`distkv_direct_wait`].
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn distkv_direct_cancel(get: *const Get) {
-    // SAFETY: `get` has not been freed.
-    unsafe { &*get }.op.cancel();
+pub unsafe extern "C" fn distkv_direct_cancel(call: *const Call) {
+    // SAFETY: `call` has not been freed.
+    unsafe { &*call }.cancel();
 }
 
-/// Frees a `get`, and cancels it if it is in flight.
+/// Frees a call, and cancels it if it is in flight.
 ///
 /// # Safety
-/// As for [`distkv_direct_wait`]; `get` is invalid afterwards.
+/// As for [`distkv_direct_wait`]; `call` is invalid afterwards.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn distkv_direct_end(get: *mut Get) {
-    // SAFETY: `get` came from `Box::into_raw` and has not been freed.
-    let get = unsafe { Box::from_raw(get) };
-    get.op.cancel();
+pub unsafe extern "C" fn distkv_direct_end(call: *mut Call) {
+    // SAFETY: `call` came from `Box::into_raw` and has not been freed.
+    unsafe { Box::from_raw(call) }.cancel();
 }

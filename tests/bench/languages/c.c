@@ -10,6 +10,7 @@
 
 #define ROUNDS 40
 #define CALLS 2500
+#define WRITES 10000
 
 static void check(distkv_error *error)
 {
@@ -55,15 +56,46 @@ static double measure(distkv_client *client, int consistency)
     return rounds[ROUNDS / 2];
 }
 
+static const unsigned char zeros[256];
+
+static distkv_error *put(const distkv_client *client)
+{
+    return distkv_client_put(client, distkv_slice_text("key"), (distkv_slice){zeros, sizeof zeros}, NULL, NULL);
+}
+
+static distkv_error *rewrite(const distkv_transaction *tx, void *unused)
+{
+    distkv_bytes *value;
+    (void)unused;
+    check(distkv_transaction_get(tx, distkv_slice_text("key"), NULL, &value));
+    distkv_bytes_free(value);
+    return distkv_transaction_put(tx, distkv_slice_text("key"), (distkv_slice){zeros, sizeof zeros});
+}
+
+static distkv_error *transact(const distkv_client *client)
+{
+    return distkv_transact(client, rewrite, NULL, NULL);
+}
+
+/* Nanoseconds of the process's CPU time for each call. */
+static double cpu(const distkv_client *client, distkv_error *(*call)(const distkv_client *))
+{
+    clock_t began = clock();
+    for (int i = 0; i < WRITES; i++) {
+        check(call(client));
+    }
+    return (double)(clock() - began) * 1e9 / CLOCKS_PER_SEC / WRITES;
+}
+
 int main(void)
 {
-    static const unsigned char zeros[256];
     distkv_node *node;
     distkv_client *client;
     check(distkv_node_open(NULL, &node));
     check(distkv_node_client(node, &client));
-    check(distkv_client_put(client, distkv_slice_text("key"), (distkv_slice){zeros, sizeof zeros}, NULL, NULL));
-    printf("{\"get lease\": %f, ", measure(client, DISTKV_CONSISTENCY_LEASE));
+    printf("{\"put\": %f, ", cpu(client, put));
+    printf("\"transaction\": %f, ", cpu(client, transact));
+    printf("\"get lease\": %f, ", measure(client, DISTKV_CONSISTENCY_LEASE));
     printf("\"get linearizable\": %f}\n", measure(client, DISTKV_CONSISTENCY_LINEARIZABLE));
     distkv_client_free(client);
     distkv_node_free(node);

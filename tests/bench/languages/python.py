@@ -7,12 +7,14 @@ import asyncio
 import json
 import statistics
 import time
+from collections.abc import Callable
 
 import distkv
 from distkv import aio
 
 ROUNDS = 40
 CALLS = 2_500
+WRITES = 10_000
 IN_FLIGHT = 100
 CONSISTENCIES = ("lease", "linearizable")
 
@@ -44,11 +46,26 @@ async def awaiting(node: distkv.Node, consistency: str) -> float:
         return statistics.median(rates)
 
 
+def cpu(call: Callable[[], object]) -> float:
+    """Nanoseconds of the process's CPU time for each call."""
+    began = time.process_time_ns()
+    for _ in range(WRITES):
+        call()
+    return (time.process_time_ns() - began) / WRITES
+
+
+def rewrite(tx: distkv.Transaction) -> None:
+    """Reads the key and writes it."""
+    tx.get(b"key")
+    tx.put(b"key", bytes(256))
+
+
 def main() -> None:
     """Measures all of it."""
     told = {}
     with distkv.Node() as node, node.client() as db:
-        db.put(b"key", bytes(256))
+        told["put"] = cpu(lambda: db.put(b"key", bytes(256)))
+        told["transaction"] = cpu(lambda: db.transact(rewrite))
         for consistency in CONSISTENCIES:
             told[f"get {consistency}"] = waiting(db, consistency)
             told[f"asyncio {consistency}"] = asyncio.run(awaiting(node, consistency))

@@ -229,6 +229,7 @@ impl<T: Send + 'static> Op<T> {
         match &self.work {
             Work::Done | Work::Immediate => {}
             Work::Task(task) => task.abort(),
+            Work::Batched(_) if self.is_ready() => {}
             Work::Batched(runtime) => {
                 let shared = self.shared.clone();
                 // Completes on the runtime, because the caller may hold a lock that its callback takes.

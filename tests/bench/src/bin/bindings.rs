@@ -1,7 +1,7 @@
-//! Measures each binding's call overhead relative to `kvcore`, with single-key reads from an in-process node.
+//! Measures each binding's call overhead relative to `kvcore`, with calls on one key of an in-process node in memory.
 //!
-//! Each language has a program that prints an object with at least `get lease` and `get linearizable`, in
-//! nanoseconds per call, or exits with 77 if its toolchain is missing. Add a language in `LANGUAGES`;
+//! Each language has a program that prints an object with at least `get lease`, `get linearizable`, and the CPU time of a
+//! `put` and of a `transaction` that reads and writes the key, in nanoseconds per call, or exits with 77 if its toolchain is missing. Add a language in `LANGUAGES`;
 //! command-line arguments select a subset.
 //!
 //! Background load can only slow a call down, so the programs run several times, interleaved, and the best run
@@ -23,6 +23,7 @@ const LANGUAGES: &[(&str, &[&str], f64, f64)] = &[
     ("C++", &["tests/bench/languages/native.sh", "cpp.cpp"], 1.2, 100.0),
     ("Python", &[".venv/bin/python", "tests/bench/languages/python.py"], 1.0, 1_500.0),
     ("Kotlin", &["tests/bench/languages/kotlin.sh"], 1.0, 10_000.0),
+    ("Java", &["tests/bench/languages/kotlin.sh", "java"], 1.0, 10_000.0),
     ("Swift", &["tests/bench/languages/swift.sh"], 1.0, 5_000.0),
 ];
 
@@ -38,7 +39,11 @@ const LEASE: &str = "get lease";
 /// A language's results by name, in nanoseconds per call or calls per second.
 type Figures = BTreeMap<String, f64>;
 
-const TURNS: usize = 6;
+/// The target for writes, as a multiple of Rust's CPU time.
+const WRITE_FACTOR: f64 = 2.0;
+
+const TURNS: usize = 3;
+const WRITES: u32 = 10_000;
 const ROUNDS: usize = 40;
 const CALLS: u32 = 2_500;
 
@@ -72,6 +77,11 @@ fn main() -> ExitCode {
         let get = results[LEASE];
         let label = format!("{language}: ns per read (kvcore: {core:.0})");
         verdict.at_most(&label, get, (core * factor + slack_ns).round());
+        for write in ["put", "transaction"] {
+            let rust = best["Rust"][write];
+            let label = format!("{language}: ns of CPU per {write} (Rust: {rust:.0})");
+            verdict.at_most(&label, results[write].round(), (rust * WRITE_FACTOR).round());
+        }
         if let Some(calls) = results.get("asyncio linearizable") {
             verdict.at_least("asyncio: gets/s, 100 in flight", *calls, ASYNCIO_RATE);
         }
@@ -98,8 +108,13 @@ fn keep_best(best: &mut Figures, results: Figures) {
 /// Measures `kvcore` and the Rust crate on one node, in alternating rounds.
 fn measure() -> [Figures; 2] {
     let db = distkv::builder().open().wait().unwrap();
-    db.put("key", [0; 256]).wait().unwrap();
     let mut figures = [Figures::new(), Figures::new()];
+    let rewrite = async |tx: distkv::Transaction| {
+        tx.get("key").await?;
+        tx.put("key", [0; 256]).await
+    };
+    figures[1].insert("put".into(), cpu(|| _ = db.put("key", [0; 256]).wait().unwrap()));
+    figures[1].insert("transaction".into(), cpu(|| db.transact(rewrite).wait().unwrap()));
     for (label, consistency) in
         [(LEASE, Consistency::Lease), ("get linearizable", Consistency::Linearizable)]
     {
@@ -116,6 +131,17 @@ fn measure() -> [Figures; 2] {
         }
     }
     figures
+}
+
+/// Nanoseconds of the process's CPU time for each call.
+fn cpu(call: impl Fn()) -> f64 {
+    let used = || {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+        time.tv_sec as f64 * 1e9 + time.tv_nsec as f64
+    };
+    let began = used();
+    (0..WRITES).for_each(|_| call());
+    (used() - began) / f64::from(WRITES)
 }
 
 /// Nanoseconds per `get`, including the key and value copies that the other languages also make.

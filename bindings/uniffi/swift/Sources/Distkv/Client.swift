@@ -84,7 +84,7 @@ public final class Client: Sendable {
         let (key, value) = (key.data, value.data)
         try carry(key, value)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision, ifAbsent: ifAbsent)
-        return Int(try await call { try await self.handle.put(key: key, value: value, options: options, cancel: $0) })
+        return try await write(key, value, Expiry(ttl: nil, lease: nil), options)
     }
 
     /// Deletes a key and returns whether it existed. With `ifRevision` it is conditional, as for `put`.

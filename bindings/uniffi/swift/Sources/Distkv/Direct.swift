@@ -8,24 +8,50 @@ extension Client {
     func read(_ key: Data, _ consistency: Consistency, _ prefer: Prefer, _ timeout: Duration) async throws -> Entry? {
         var answer = distkv_direct_result()
         let number = Consistency.numbered.firstIndex(of: consistency) ?? 0
-        let get = Get(
+        let get = DirectCall(
             key.withUnsafeBytes {
                 distkv_direct_get(
                     address, $0.baseAddress, Int64($0.count), timeout.milliseconds, Int64(number),
                     prefer == .nearest ? 1 : 0, &answer)
             })
-        if answer.code < 0 {
-            await get.wait()
-            distkv_direct_answer(get.pointer, &answer)
-        }
-        // The bytes are those of the call, which must not end before they are copied.
-        let bytes = withExtendedLifetime((self, get)) {
-            Data(buffer: UnsafeBufferPointer(start: answer.bytes, count: Int(answer.length)))
-        }
-        guard answer.code == 0 else { throw DistkvError(code: answer.code, message: String(decoding: bytes, as: UTF8.self)) }
+        if answer.code < 0 { answer = await get.wait() }
+        let bytes = try result(of: get, answer)
         guard answer.revision > 0 else { return nil }
         let read = Consistency.numbered[Int(answer.consistency)]
         return Entry(value: bytes, revision: Int(answer.revision), consistency: read)
+    }
+
+    /// The same for a put without a fence.
+    func write(_ key: Data, _ value: Data, _ expiry: Expiry, _ options: CallOptions) async throws -> Int {
+        try failIfCancelled()
+        let numbers = [options.timeoutMs, options.ifRevision, expiry.ttlMs, expiry.lease]
+        let flags = numbers.map { $0 != nil } + [options.ifAbsent, expiry.keepTtl]
+        var given = distkv_direct_options(
+            flags: flags.reversed().reduce(0) { $0 * 2 + ($1 ? 1 : 0) }, timeout_ms: numbers[0] ?? 0,
+            if_revision: numbers[1] ?? 0, ttl_ms: numbers[2] ?? 0, lease: numbers[3] ?? 0)
+        var answer = distkv_direct_result()
+        let put = DirectCall(
+            key.withUnsafeBytes { key in
+                value.withUnsafeBytes { value in
+                    distkv_direct_put(
+                        address, key.baseAddress, Int64(key.count), value.baseAddress, Int64(value.count), &given, &answer)
+                }
+            })
+        if answer.code < 0 { answer = await put.wait() }
+        _ = try result(of: put, answer)
+        return Int(answer.revision)
+    }
+
+    /// The bytes of an answer, unless it is an error.
+    private func result(of call: DirectCall, _ answer: distkv_direct_result) throws -> Data {
+        // The bytes are those of the call, which must not end before they are copied.
+        let bytes = withExtendedLifetime((self, call)) {
+            Data(buffer: UnsafeBufferPointer(start: answer.bytes, count: Int(answer.length)))
+        }
+        if answer.code == 0 { return bytes }
+        throw DistkvError(
+            code: answer.code, message: String(decoding: bytes, as: UTF8.self),
+            revision: answer.revision < 0 ? nil : Int(answer.revision))
     }
 }
 
@@ -40,8 +66,8 @@ func checkDirect(version: Int64 = distkv_direct_version()) throws {
         retryable: false, maybeApplied: false, revision: nil)
 }
 
-/// A `get` that was begun; it ends with this.
-private final class Get: @unchecked Sendable {
+/// A call that was begun; it ends with this.
+private final class DirectCall: @unchecked Sendable {
     let pointer: OpaquePointer
 
     init(_ pointer: OpaquePointer) {
@@ -52,8 +78,8 @@ private final class Get: @unchecked Sendable {
         distkv_direct_end(pointer)
     }
 
-    /// Returns when there is an answer, which a cancelled task has soon.
-    func wait() async {
+    /// Returns the answer, which a cancelled task has soon.
+    func wait() async -> distkv_direct_result {
         await withTaskCancellationHandler {
             await withUnsafeContinuation { (waiting: UnsafeContinuation<Void, Never>) in
                 let resume: @convention(c) (UInt64, Int8) -> Void = { context, _ in
@@ -64,6 +90,9 @@ private final class Get: @unchecked Sendable {
         } onCancel: {
             distkv_direct_cancel(pointer)
         }
+        var answer = distkv_direct_result()
+        distkv_direct_answer(pointer, &answer)
+        return answer
     }
 }
 

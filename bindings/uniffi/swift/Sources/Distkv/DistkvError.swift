@@ -84,11 +84,11 @@ extension DistkvError {
     }
 
     /// Of a code and words alone; the table knows the rest.
-    init(code: Int64, message: String) {
+    init(code: Int64, message: String, revision: Int? = nil) {
         let kind = kinds().first { $0.code == code }
         self.init(
             kind: Kind(rawValue: Int(code)) ?? .internal, message: message, retryable: kind?.retryable ?? false,
-            maybeApplied: kind?.maybeApplied ?? true, revision: nil)
+            maybeApplied: kind?.maybeApplied ?? true, revision: revision)
     }
 
     /// Of whatever the generated code throws.

@@ -50,6 +50,7 @@ extension Client {
         try carry(key, value, fence?.key)
         let expiry = Expiry(ttl: ttl, lease: lease, keep: keepTTL)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision, ifAbsent: ifAbsent)
+        if fence == nil { return try await write(key, value, expiry, options) }
         let revision = try await call {
             try await self.handle.putWith(
                 key: key, value: value, expiry: expiry, fence: fence, options: options, cancel: $0)

@@ -31,7 +31,7 @@ public class Client internal constructor(
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
     @Suppress("unused") private val node: Node? = null,
 ) : ExpiringWrites(), AutoCloseable {
-    private val direct = Direct(handle)
+    override val direct = Direct(handle)
 
     /** The value of a key; `null` if it is absent. */
     public suspend fun get(
@@ -77,7 +77,7 @@ public class Client internal constructor(
         ifRevision: Long? = null,
         ifAbsent: Boolean = false,
         timeout: Duration? = null,
-    ): Long = awaited { handle.put(key, value, changing(timeout, ifRevision, ifAbsent)) }
+    ): Long = direct.put(key, value, expiry(null, null), NO_FENCE, changing(timeout, ifRevision, ifAbsent))
 
     /** The same for text. */
     public suspend fun put(

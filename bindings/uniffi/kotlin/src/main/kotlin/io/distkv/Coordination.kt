@@ -23,6 +23,7 @@ internal val DEFAULT_TTL = 10.seconds
 /** The operations of [Client] for watches, TTLs, leases, locks and elections. They need feature level 4. */
 public sealed class Coordination {
     internal abstract val handle: ClientHandle
+    internal abstract val direct: Direct
 
     /** The leases and locks in use. Without these references, garbage collection would end them at an arbitrary time. */
     internal val held: MutableSet<AutoCloseable> = ConcurrentHashMap.newKeySet()
@@ -73,9 +74,7 @@ public sealed class Coordination {
         ttl: Duration? = null,
         lease: LeaseRef? = null,
         fence: FenceRef? = NO_FENCE,
-    ): Long = unlessCancelled {
-        handle.putWith(key, value, expiry(ttl, lease), fenceArgument(fence), changing(timeout, ifRevision, ifAbsent))
-    }
+    ): Long = direct.put(key, value, expiry(ttl, lease), fence, changing(timeout, ifRevision, ifAbsent))
 
     /** The same for text. */
     public suspend fun put(

@@ -2,40 +2,67 @@ package io.distkv
 
 import com.sun.jna.Native
 import com.sun.jna.Pointer
+import io.distkv.ffi.CallOptions
 import io.distkv.ffi.ClientHandle
+import io.distkv.ffi.Expiry
 import io.distkv.ffi.UniffiRustFutureContinuationCallback
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import java.lang.ref.Reference
 
 /**
- * Reads keys past the generated code, whose every call costs the JVM microseconds. `bindings/uniffi/src/direct.rs` says what
+ * Gets and puts past the generated code, whose every call costs the JVM microseconds. `bindings/uniffi/src/direct.rs` says what
  * each function does; an answer is five numbers.
  */
 internal class Direct(private val client: ClientHandle) {
     private val address = client.address()
 
-    suspend fun get(key: ByteArray, timeoutMs: Long, consistency: Consistency, prefer: Prefer): Entry? {
-        currentCoroutineContext().ensureActive()
-        val answer = LongArray(5)
-        val get = Functions.distkv_direct_get(
+    suspend fun get(key: ByteArray, timeoutMs: Long, consistency: Consistency, prefer: Prefer): Entry? = call({ answer ->
+        Functions.distkv_direct_get(
             address, key, key.size.toLong(), timeoutMs, consistency.ordinal.toLong(), prefer.ordinal.toLong(), answer,
         )
+    }) { answer ->
+        if (answer[1] == 0L) null else Entry(bytes(answer), answer[1], Consistency.entries[answer[2].toInt()])
+    }
+
+    suspend fun put(key: ByteArray, value: ByteArray, expiry: Expiry, fence: FenceRef?, options: CallOptions): Long {
+        val nativeFence = fenceArgument(fence)
+        if (nativeFence != null) return unlessCancelled { client.putWith(key, value, expiry, nativeFence, options) }
+        val numbers = LongArray(5)
+        fun set(bit: Int, number: Long?) {
+            numbers[bit + 1] = number ?: return
+            numbers[0] += 1L shl bit
+        }
+        set(0, options.timeoutMs)
+        set(1, options.ifRevision)
+        set(2, expiry.ttlMs)
+        set(3, expiry.lease)
+        if (options.ifAbsent) numbers[0] += 1L shl 4
+        if (expiry.keepTtl) numbers[0] += 1L shl 5
+        return call({ answer ->
+            Functions.distkv_direct_put(address, key, key.size.toLong(), value, value.size.toLong(), numbers, answer)
+        }) { answer -> answer[1] }
+    }
+
+    private suspend inline fun <T> call(start: (LongArray) -> Long, result: (LongArray) -> T): T {
+        currentCoroutineContext().ensureActive()
+        val answer = LongArray(5)
+        val call = start(answer)
         // Until here the address had to hold.
         Reference.reachabilityFence(client)
         try {
             if (answer[0] == UNDER_WAY) {
-                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(get, callback, data) } }
-                Functions.distkv_direct_answer(get, answer)
+                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(call, callback, data) } }
+                Functions.distkv_direct_answer(call, answer)
             }
-            val (code, revision, how, start, length) = answer
-            val bytes = Pointer(start).getByteArray(0, length.toInt())
-            if (code != 0L) throw DistkvException.of(code.toInt(), bytes.decodeToString(), null)
-            return if (revision == 0L) null else Entry(bytes, revision, Consistency.entries[how.toInt()])
+            if (answer[0] == 0L) return result(answer)
+            throw DistkvException.of(answer[0].toInt(), bytes(answer).decodeToString(), answer[1].takeIf { it >= 0 })
         } finally {
-            Functions.distkv_direct_end(get)
+            Functions.distkv_direct_end(call)
         }
     }
+
+    private fun bytes(answer: LongArray): ByteArray = Pointer(answer[3]).getByteArray(0, answer[4].toInt())
 
     private object Functions {
         init {
@@ -54,11 +81,21 @@ internal class Direct(private val client: ClientHandle) {
             answer: LongArray,
         ): Long
 
-        external fun distkv_direct_wait(get: Long, callback: UniffiRustFutureContinuationCallback, context: Long)
+        external fun distkv_direct_put(
+            client: Long,
+            key: ByteArray,
+            keyLength: Long,
+            value: ByteArray,
+            valueLength: Long,
+            options: LongArray,
+            answer: LongArray,
+        ): Long
 
-        external fun distkv_direct_answer(get: Long, answer: LongArray)
+        external fun distkv_direct_wait(call: Long, callback: UniffiRustFutureContinuationCallback, context: Long)
 
-        external fun distkv_direct_end(get: Long)
+        external fun distkv_direct_answer(call: Long, answer: LongArray)
+
+        external fun distkv_direct_end(call: Long)
     }
 
     companion object {

@@ -40,9 +40,7 @@ public sealed class ExpiringWrites : Partitions() {
         lease: LeaseRef? = null,
         fence: FenceRef? = NO_FENCE,
         keepTtl: Boolean,
-    ): Long = unlessCancelled {
-        handle.putWith(key, value, expiry(ttl, lease, keepTtl), fenceArgument(fence), changing(timeout, ifRevision, ifAbsent))
-    }
+    ): Long = direct.put(key, value, expiry(ttl, lease, keepTtl), fence, changing(timeout, ifRevision, ifAbsent))
 
     /** The same for text. */
     public suspend fun put(
