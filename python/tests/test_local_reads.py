@@ -96,27 +96,21 @@ def test_an_older_cluster_asks_its_leaders(service):
     together(with_leases, nodes)
 
 
-def test_a_cache_in_a_worker_asks_its_own_host(service):
+def test_the_cache_adapters_use_lease_reads(service):
     http = [f"{service.ip(10 + n)}:{service.port}" for n in range(3)]
     hosts = together(lambda n: service.shared(n, local_reads=True, http_listen=http[n]), range(3))
-    location = f"distkv://{service.dir(1)}?local_reads=true"
-    worker = service.enter_context(distkv.connect(location))
+    worker = service.enter_context(distkv.connect(f"distkv://{service.dir(1)}?local_reads=true"))
     values = {f"page {n}": n for n in range(32)}
     until(hosts[1].health)
-    for cache in map(Cache, (hosts[1], worker)):
-        cache.set_many(values)
-        until(lambda cache=cache: is_local(http[1], lambda: list(map(cache.get, values)), len(values)))
-        assert cache.get_dict(*values) == values
+    at_host, in_worker = Cache(hosts[1]), Cache(worker)
+    at_host.set_many(values)
+    until(lambda: is_local(http[1], lambda: list(map(at_host.get, values)), len(values)))
+    until(lambda: list(map(in_worker.get, values)) and any(metric(it, "cached_reads_total") for it in http))
+    assert at_host.get_dict(*values) == in_worker.get_dict(*values) == values
 
 
-def test_a_spare_counts_the_reads_of_its_workers_as_fallbacks(service):
-    service.three(ephemeral=True, drain_timeout=1, **SETTINGS)
-    http = f"{service.ip(10)}:{service.port}"
-    host = service.shared(3, ephemeral=True, local_reads=True, http_listen=http)
-    for db in (
-        host,
-        service.shared(3, ephemeral=True, local_reads=True, http_listen=http),
-    ):
-        before = metric(http, "local_read_fallbacks_total")
-        get_all(db)
-        assert metric(http, "local_read_fallbacks_total") >= before + len(DATA)
+def test_a_worker_scans_at_its_own_host(service):
+    http = [f"{service.ip(10 + n)}:{service.port}" for n in range(3)]
+    together(lambda n: service.shared(n, local_reads=True, http_listen=http[n]), range(3))
+    worker = service.shared(1, local_reads=True, http_listen=http[1])
+    until(lambda: is_local(http[1], lambda: list(worker.scan(consistency="lease")), 4))

@@ -19,10 +19,10 @@ use super::participant::Participant;
 use super::process::fork;
 use super::process::system;
 use crate::client::{self, Found, Grouping, Router, RouterSeed, RoutingMode};
-use crate::rpc::{Peer, Pool};
+use crate::rpc::Pool;
 use crate::types::config::{Credentials, NodeOptions};
 use crate::types::expiry::Expiry;
-use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision, limits};
+use crate::types::{Change, Consistency, Error, Kind, Outcome, Result, Revision, limits};
 
 /// A value and the revision that wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,12 +133,10 @@ impl Client {
         let local_reads = matches!(&target, Target::SharedStore(node) if node.local_reads);
         participant.iter().for_each(|it| router.set_hosted(it.node.clone(), local_reads));
         let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
+        let client =
+            client::Client::new(RoutingMode::Routed(router), options.limits, system::environment());
         Client(Arc::new(Inner {
-            client: client::Client::new(
-                RoutingMode::Routed(router),
-                options.limits,
-                system::environment(),
-            ),
+            client: if local_reads { client.with_cache() } else { client },
             timeout: options.timeout,
             local_reads,
             closed: watch::Sender::new(false),
@@ -155,17 +153,14 @@ impl Client {
 
     /// A client of an in-process node. It is closed with the node.
     pub(super) fn in_process(
-        peer: Peer,
-        partitions: u16,
+        client: client::Client,
         handle: Handle,
-        limits: Limits,
         local_reads: bool,
         node_closed: watch::Receiver<bool>,
         drainer: Arc<Drainer>,
     ) -> Client {
-        let client = client::Client::new(RoutingMode::Here(peer), limits, system::environment());
         Client(Arc::new(Inner {
-            client: client.with_partitions(partitions),
+            client,
             timeout: ClientOptions::default().timeout,
             local_reads,
             closed: watch::Sender::new(false),
@@ -204,6 +199,12 @@ impl Client {
     /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`.
     pub fn get(&self, key: Bytes, options: CallOptions) -> Op<Option<Entry>> {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
+        if self.0.local_reads
+            && freshness.consistency == Consistency::Lease
+            && let Some(get) = self.get_cached(&key, freshness, timeout)
+        {
+            return get;
+        }
         if self.0.pool.is_some()
             && let Some(get) = self.get_batched(&key, freshness, timeout)
         {

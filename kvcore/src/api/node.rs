@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -17,7 +19,7 @@ use super::execution::op::Op;
 use super::execution::runtime::{Runtime, workers};
 use super::execution::starts;
 use super::process::{exit, fork, system};
-use crate::client::LocalNode;
+use crate::client::{self, LocalNode, RoutingMode};
 use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state, prepare_owner};
 use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
@@ -47,7 +49,8 @@ struct Inner {
     http: Option<String>,
     partitions: u16,
     limits: Limits,
-    local_reads: bool,
+    /// With `local_reads`, the owner of the read cache that the node's clients share.
+    cache: Option<client::Client>,
     drainer: Arc<Drainer>,
     closed: watch::Sender<bool>,
     departed: watch::Receiver<Option<Departure>>,
@@ -65,14 +68,22 @@ struct Lifecycle {
 struct Running {
     node: Supervisor,
     runtime: Arc<Runtime>,
+    cache: Option<client::Client>,
     /// `None` in a shared store, whose participants are registered instead.
     registration: Option<Arc<Registration>>,
 }
 
+fn new_client(peer: &Peer, limits: &Limits, partitions: u16) -> client::Client {
+    let routing = RoutingMode::Here(peer.clone());
+    client::Client::new(routing, limits.clone(), system::environment()).with_partitions(partitions)
+}
+
 impl Running {
     fn close(self, drain: Option<Duration>) -> Result<()> {
-        let Running { node, runtime, registration } = self;
-        let closed = Op::spawn(runtime.handle(), node.close(drain)).wait();
+        let Running { node, runtime, cache, registration } = self;
+        let releases = cache.and_then(|cache| cache.finish_releases());
+        let closing = OptionFuture::from(releases).then(move |_| node.close(drain));
+        let closed = Op::spawn(runtime.handle(), closing).wait();
         drop((registration, runtime));
         closed
     }
@@ -132,11 +143,12 @@ impl Node {
                 cluster: node.cluster(),
                 listen: node.listen_address().to_string(),
                 address: node.address().to_owned(),
+                cache: local_reads
+                    .then(|| new_client(&peer, &limits, node.partitions()).with_cache()),
                 peer,
                 http: node.http_address().map(|address| address.to_string()),
                 partitions: node.partitions(),
                 limits,
-                local_reads,
                 drainer,
                 closed: watch::Sender::new(false),
                 departed,
@@ -146,8 +158,12 @@ impl Node {
             });
             match started.and_then(|()| handle.block_on(watching)) {
                 Ok(mut inner) => {
-                    inner.lifecycle.get_mut().running =
-                        Some(Running { node: supervisor, runtime, registration });
+                    inner.lifecycle.get_mut().running = Some(Running {
+                        node: supervisor,
+                        runtime,
+                        cache: inner.cache.clone(),
+                        registration,
+                    });
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
@@ -212,13 +228,14 @@ impl Node {
             return Err(Error::new(Kind::Closed, "the node is closed"));
         }
         let closed = inner.closed.subscribe();
-        let (peer, limits) = (inner.peer.clone(), inner.limits.clone());
+        let mut client = new_client(&inner.peer, &inner.limits, inner.partitions);
+        if let Some(cache) = &inner.cache {
+            client = client.with_cache_of(cache);
+        }
         Ok(Client::in_process(
-            peer,
-            inner.partitions,
+            client,
             inner.handle.clone(),
-            limits,
-            inner.local_reads,
+            inner.cache.is_some(),
             closed,
             inner.drainer.clone(),
         ))

@@ -5,6 +5,7 @@
 //! - `retry` retries until a response or the deadline.
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
 //! - `kv` has gets, puts, scans and operations on many keys, and `key_groups` declares rules.
+//! - `cache` answers lease reads in a process that has no replica.
 //! - `transaction` collects reads and writes for one commit.
 //! - `coordination` has TTLs, leases and locks, `queues` jobs and workers, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
@@ -16,6 +17,7 @@
 
 mod background;
 mod batching;
+mod cache;
 mod coordination;
 mod key_groups;
 mod kv;
@@ -32,6 +34,7 @@ mod watch;
 
 pub use batching::read_queue::ReadResult;
 pub use batching::waiter::{BatchTask, Waiter};
+pub(crate) use cache::Lookup;
 pub use coordination::holder::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;

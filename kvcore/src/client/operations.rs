@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::background::Background;
 use super::batching::put_queue::Batcher;
 use super::batching::read_queue::ReadBatcher;
+use super::cache::ReadCache;
 use super::retry::{self, WhenBlocked};
 use super::routing::layout::KnownLayout;
 use super::routing::mode::RoutingMode;
@@ -33,6 +34,7 @@ pub struct Client {
     pub(super) batcher: Batcher,
     pub(super) reads: Arc<ReadBatcher>,
     pub(super) background: Arc<Background>,
+    pub(super) cache: Option<Arc<ReadCache>>,
     /// Whether the writes of this clone warn if they remove an expiry.
     pub(super) report_expiry: bool,
     /// Whether its scans list keys in order to delete them.
@@ -87,6 +89,7 @@ impl Client {
             batcher: Batcher::default(),
             reads: Arc::default(),
             background: Arc::default(),
+            cache: None,
             report_expiry: false,
             deleting: false,
         }

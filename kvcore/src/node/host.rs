@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::{join, join_all};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use super::local_read_metrics::LocalReadMetrics;
 use super::storage::Storage;
 use super::storage::corruption::CorruptReplicas;
+use super::storage::lease_marker::LeaseMarker;
 use crate::engine::{keys, range_deletes};
 use crate::metadata::{Metadata, State};
 use crate::partition::{ChangeBudget, ExpiryLimit, ReadPools, Replica, ReplicaOptions};
@@ -62,6 +64,7 @@ pub(super) struct Host {
     pub(super) reads: ReadPools,
     pub(super) expiry: Arc<ExpiryLimit>,
     pub(super) local_reads: LocalReadMetrics,
+    pub(super) lease_marker: LeaseMarker,
     pub(super) confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// The replicas that run but do not serve. They stay here until they have stopped, because the task that stops them
@@ -98,6 +101,7 @@ impl Host {
             changes: options.archive.location.as_ref().map(|_| ChangeBudget::new(tracked)),
             local_reads: LocalReadMetrics::new()
                 .map_err(|error| Error::internal("cannot create a metric").because(error))?,
+            lease_marker: LeaseMarker::load(storage.directory()),
             confirmer: Confirmer::new(pool.clone(), config.timers.heartbeat),
             node,
             config,
@@ -128,13 +132,21 @@ impl Host {
         self.replicas.read().get(&partition).cloned()
     }
 
+    pub(super) fn has_replica(&self, partition: PartitionId) -> bool {
+        self.replicas.read().contains_key(&partition)
+    }
+
     pub(super) fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
     }
 
-    /// Returns the read leases before the node stops, so that writes do not wait for them to expire.
+    /// Ends the read leases before the node stops, so that writes do not wait for them to expire.
     pub(super) async fn release_read_leases(&self) {
-        futures::future::join_all(self.replicas().iter().map(|it| it.local_reads.release())).await;
+        let replicas = self.replicas();
+        let released = replicas
+            .iter()
+            .map(|it| join(it.local_reads.release(), it.group().cache_leases().close()));
+        join_all(released).await;
     }
 
     /// The groups with a replica here, including the metadata group.
@@ -218,6 +230,7 @@ impl Host {
         if let Some(running) = self.replica(partition) {
             running.raise_level(state.level);
             let group = running.group();
+            group.cache_leases().remove_expired();
             let (corruption, unreadable) = (group.corruption(), group.unreadable());
             if let Some(corruption) = &corruption {
                 self.mark_corrupt(partition, running.id(), corruption);
@@ -320,7 +333,11 @@ impl Host {
             confirmer: self.confirmer.clone(),
         })
         .await
-        .inspect(|replica| self.changes.iter().for_each(|it| replica.track_changes(it.clone())))
+        .inspect(|replica| {
+            self.changes.iter().for_each(|it| replica.track_changes(it.clone()));
+            let delays = self.local_reads.waits.clone();
+            replica.group().cache_leases().start(self.lease_marker.earlier_until, delays);
+        })
     }
 
     /// Whether a removed replica has left data behind since the last call.
@@ -426,7 +443,7 @@ impl Host {
     async fn stop_replicas(&self, more: impl IntoIterator<Item = Arc<Replica>>) {
         self.to_stop.lock().extend(more.into_iter().map(|replica| (replica.id(), replica)));
         let all = self.to_stop.lock().clone();
-        futures::future::join_all(all.values().map(|replica| replica.stop())).await;
+        join_all(all.values().map(|replica| replica.stop())).await;
         self.to_stop.lock().retain(|id, _| !all.contains_key(id));
     }
 }

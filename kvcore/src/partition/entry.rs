@@ -65,6 +65,14 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
     }
 }
 
+/// The hashes of the keys that an entry may change; `None` for all keys.
+pub(super) fn changed_keys(payload: &[u8]) -> Option<Vec<u64>> {
+    Entry::decode(payload).ok()?.commands.iter().try_fold(Vec::new(), |mut all, command| {
+        all.append(&mut command.mutation.changed_keys()?);
+        Some(all)
+    })
+}
+
 impl<'a> Entry<&'a [u8]> {
     /// Decodes an entry, borrowing its keys and values.
     pub(super) fn decode(payload: &'a [u8]) -> Result<Entry<&'a [u8]>> {

@@ -9,9 +9,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::elapsed::micros;
+use super::entry::changed_keys;
 use crate::raft::{Group, ValidReadLease};
 use crate::rpc::{Pool, message};
-use crate::types::{Clock, Error, Kind, Result};
+use crate::types::{Clock, Error, Kind, Result, key_hash};
 
 /// Renewals end after this long without a read.
 const IDLE: Duration = Duration::from_secs(5);
@@ -69,20 +70,24 @@ impl LocalReads {
     }
 
     pub(crate) fn has_lease(&self) -> bool {
-        self.lease().is_some()
+        self.lease(&[]).is_some()
     }
 
-    fn lease(&self) -> Option<ValidReadLease> {
+    fn lease(&self, keys: &[&[u8]]) -> Option<ValidReadLease> {
         let Holder { group, clock, renewing, .. } = &*self.holder;
-        renewing.load(Ordering::Relaxed).then(|| group.read_lease().valid_at(clock.monotonic()))?
+        let keys = keys.iter().map(|key| key_hash(key));
+        renewing
+            .load(Ordering::Relaxed)
+            .then(|| group.read_lease().valid_at(clock.monotonic(), keys))?
     }
 
-    /// With a lease, waits until everything that was committed before the call is applied here. Returns whether it has one.
+    /// With a lease, waits until every change of the keys that was committed before the call is applied here; without keys,
+    /// every change. Returns whether it has a lease.
     ///
     /// # Errors
     /// `Unavailable` on timeout; the leader should then serve the read.
-    pub(super) async fn catch_up(&self) -> Result<bool> {
-        let Some(index) = self.lease().map(|lease| lease.index) else { return Ok(false) };
+    pub(super) async fn catch_up(&self, keys: &[&[u8]]) -> Result<bool> {
+        let Some(index) = self.lease(keys).map(|lease| lease.index) else { return Ok(false) };
         let group = &self.holder.group;
         if !group.has_applied(index) {
             if self.stalled.load(Ordering::Relaxed) == index {
@@ -96,7 +101,7 @@ impl LocalReads {
 
     /// An upper bound of the leader's elapsed time, while there is a lease.
     pub(super) fn elapsed_bound(&self) -> Option<u64> {
-        Some(self.lease()?.elapsed_us.saturating_add(micros(EXPIRY_MARGIN)))
+        Some(self.lease(&[])?.elapsed_us.saturating_add(micros(EXPIRY_MARGIN)))
     }
 
     /// Stops local reads permanently.
@@ -120,6 +125,7 @@ impl Holder {
     async fn renew(self: Arc<Self>) {
         let _panic = self.group.panic_guard();
         let mut last_read = Instant::now();
+        self.group.read_lease().track_keys(Some(changed_keys));
         while last_read.elapsed() < IDLE && !self.group.leads() {
             let requested_at = Instant::now();
             let accept = self.group.read_lease().request(self.clock.monotonic());
@@ -139,6 +145,7 @@ impl Holder {
             }
         }
         drop(self.call_leader(true).await);
+        self.group.read_lease().track_keys(None);
         self.renewing.store(false, Ordering::Relaxed);
     }
 

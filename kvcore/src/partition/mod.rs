@@ -9,7 +9,7 @@
 //! - Reads: leadership is confirmed by the node's `raft::Confirmer`, by one ReadIndex request for all waiting reads
 //!   (`read_index`) or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
 //!   point-in-time `view`. `readers` runs reads that may block on the disk. `local_reads` keeps a follower's read lease,
-//!   which the leader grants in `follower_requests`.
+//!   which the leader grants in `follower_requests`. `cached_reads` serves the read caches of other processes.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
@@ -26,6 +26,7 @@
 
 mod apply;
 mod backup;
+mod cached_reads;
 mod elapsed;
 mod entry;
 mod expiry;

@@ -18,7 +18,7 @@ use tracing::{Instrument, trace_span};
 use super::elapsed::{Stamp, Stamper};
 use super::entry::Entry;
 use super::log_time::EntryClock;
-use crate::raft::{Group, Reply};
+use crate::raft::{CacheLeases, Group, PendingWrite, Reply};
 use crate::rpc::pacer::{InFlight, MAX_IN_FLIGHT, Pacer};
 use crate::rpc::waits::Wait;
 use crate::types::level::{self, FeatureLevel};
@@ -42,7 +42,7 @@ pub(super) type CallerGuard = Box<dyn Send>;
 struct Proposal {
     command: Command,
     reply: oneshot::Sender<Result<Outcome>>,
-    guard: CallerGuard,
+    guard: (CallerGuard, PendingWrite),
     _permit: MemoryPermit,
 }
 
@@ -65,7 +65,7 @@ impl Drop for CancelOnDrop {
 struct CommandBatch {
     commands: Vec<Command>,
     replies: Vec<oneshot::Sender<Result<Outcome>>>,
-    guard: Vec<CallerGuard>,
+    guard: Vec<(CallerGuard, PendingWrite)>,
     bytes: usize,
     /// Whether a command needs elapsed time.
     timed: bool,
@@ -103,6 +103,7 @@ pub(super) struct Proposer {
     shares: Budget,
     pauses: mpsc::Sender<Pause>,
     level: Arc<AtomicU8>,
+    caches: CacheLeases,
 }
 
 impl Proposer {
@@ -117,8 +118,9 @@ impl Proposer {
         let (queue, waiting) = mpsc::channel(limit);
         let level = Arc::<AtomicU8>::default();
         let (pauses, requested) = mpsc::channel(1);
+        let caches = group.cache_leases().clone();
         tokio::spawn(run(group, entry_clock, stamper, level.clone(), waiting, requested));
-        Proposer { queue, shares: Budget::new(limit), pauses, level }
+        Proposer { queue, shares: Budget::new(limit), pauses, level, caches }
     }
 
     /// Keeps new commands waiting in the queue, at most until the deadline. Returns once the entries in flight are applied;
@@ -151,7 +153,12 @@ impl Proposer {
             Error::new(Kind::Overloaded, message).with("limit", self.shares.limit())
         };
         let _permit = self.shares.take_for(command.owner, 1).map_err(|_| full())?;
-        let (sender, reply) = oneshot::channel();
+        let (pending, invalidations) = self.caches.begin_write(|| command.mutation.changed_keys());
+        if let Some(invalidations) = invalidations {
+            let _waiting = Wait::Log.begin();
+            invalidations.wait().boxed().await;
+        }
+        let ((sender, reply), guard) = (oneshot::channel(), (guard, pending));
         let slot = Arc::new(Mutex::new(Some(Proposal { command, reply: sender, guard, _permit })));
         let _cancel = CancelOnDrop(slot.clone());
         self.queue.try_send(slot).map_err(|error| match error {

@@ -38,6 +38,7 @@ use crate::wal::Tag;
 
 /// The longest that a read waits for locks before its client must retry.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
+const CACHE_TABLE_BYTES: usize = 2 << 20;
 
 /// Options for [`Replica::start`].
 pub struct ReplicaOptions {
@@ -84,6 +85,8 @@ pub struct Replica {
     confirmer: Confirmer,
     pub(super) lease: Lease,
     pub(crate) local_reads: LocalReads,
+    /// The limit for the keys that are registered for caches.
+    pub(super) cache_table_bytes: usize,
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
     pub(super) readers: Readers,
@@ -151,6 +154,7 @@ impl Replica {
             confirmer: options.confirmer,
             lease,
             local_reads,
+            cache_table_bytes: CACHE_TABLE_BYTES << limit_doublings,
             engine,
             stopped,
             readers: options.reads.gets,
@@ -240,9 +244,10 @@ impl Replica {
         wanted: Consistency,
     ) -> Result<(Option<Value>, Consistency)> {
         let (name, key) = (key, keys::data(self.group_id(), key));
-        let cached = || self.check_read(self.engine.get_cached(Family::Data, &key));
+        let cached = || self.check_read(self.engine.get_resident(Family::Data, &key));
         // Check locks first: a released lock's write is already in the engine.
-        let read = self.read_consistent(wanted, || {
+        let names = [name];
+        let read = self.read_consistent(wanted, &names, || {
             let writers = self.locks.blockers(Access::Read(name), wanted);
             match writers.is_empty() && self.due_until(wanted).is_none() {
                 true => cached().map(Ok),
@@ -289,7 +294,16 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read).
     pub async fn ensure_fresh(&self, wanted: Consistency) -> Result<Consistency> {
-        self.read_consistent(wanted, || Ok(())).await.map(|((), consistency)| consistency)
+        self.ensure_fresh_for(wanted, &[]).await
+    }
+
+    /// As [`ensure_fresh`](Replica::ensure_fresh), but only for reads of these keys, if there are any.
+    pub(crate) async fn ensure_fresh_for(
+        &self,
+        wanted: Consistency,
+        keys: &[&[u8]],
+    ) -> Result<Consistency> {
+        self.read_consistent(wanted, keys, || Ok(())).await.map(|((), consistency)| consistency)
     }
 
     /// Whether a read of the key must wait for a transaction. Call after [`ensure_fresh`](Replica::ensure_fresh) and before
@@ -334,10 +348,11 @@ impl Replica {
         }
     }
 
-    /// Runs `read_engine` once the state is fresh enough for `wanted`.
+    /// Runs `read_engine` once the keys are fresh enough for `wanted`; without keys, the whole state.
     pub(super) async fn read_consistent<T>(
         &self,
         wanted: Consistency,
+        keys: &[&[u8]],
         read_engine: impl Fn() -> Result<T>,
     ) -> Result<(T, Consistency)> {
         let read_engine =
@@ -351,7 +366,7 @@ impl Replica {
                 return Ok((read_engine()?, Consistency::Stale));
             }
             Consistency::Lease => {
-                if self.local_reads.catch_up().await? {
+                if self.local_reads.catch_up(keys).await? {
                     return Ok((read_engine()?, Consistency::Lease));
                 }
                 if let Some(term) = self.lease.term().await {
@@ -403,6 +418,8 @@ impl Replica {
         self.stopped.store(true, Ordering::Release);
         self.end_polls();
         self.local_reads.stop().await;
+        // Its successor on this node would not know of them.
+        self.group.cache_leases().close().await;
         self.group.stop().await;
     }
 }

@@ -81,7 +81,8 @@ impl Replica {
         let keys = if wanted == Consistency::Stale { &[] } else { keys };
         let unlocked = || self.locks.if_unlocked(keys, || self.engine.view()).transpose();
         let unless_due = || self.due_until(wanted).map_or_else(unlocked, |_| Ok(None));
-        let (mut view, consistency) = self.read_consistent(wanted, unless_due).await?;
+        let names = Vec::from_iter(keys.iter().map(|key| &key[..]));
+        let (mut view, consistency) = self.read_consistent(wanted, &names, unless_due).await?;
         if view.is_none() {
             self.expire_on_access(keys, &[]).await?;
             view = self.group().read_state(unlocked)?;
@@ -115,7 +116,7 @@ impl Replica {
         wanted: Consistency,
     ) -> Result<(ReadView, Consistency)> {
         let (view, consistency) =
-            match self.read_consistent(wanted, || self.view_for(span, wanted)).await? {
+            match self.read_consistent(wanted, &[], || self.view_for(span, wanted)).await? {
                 (Ok(view), consistency) => (view, consistency),
                 (Err(writers), consistency) => {
                     if !writers.is_empty() {

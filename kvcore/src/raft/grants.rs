@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, OptionFuture, join_all};
+use futures::future::{BoxFuture, OptionFuture, join, join_all};
 use parking_lot::Mutex;
 use prometheus::Histogram;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::cache_leases::CacheLeases;
 use crate::rpc::{Peer, message};
 use crate::types::{Bug, GroupId, injected};
 
@@ -31,6 +32,7 @@ struct Shared {
     state: Mutex<State>,
     /// A follower has more entries, or a grant was revoked.
     changed: Notify,
+    caches: CacheLeases,
 }
 
 /// A replica leads a later term only after the grants of the earlier one have ended.
@@ -163,11 +165,16 @@ impl Grants {
         self.0.state.lock().followers.get(&replica).and_then(Follower::holds_until).is_some()
     }
 
-    /// Ends all leases granted so far. The caller must have prevented new ones.
+    pub(super) fn caches(&self) -> &CacheLeases {
+        &self.0.caches
+    }
+
+    /// Ends all leases granted so far, also those of caches. The caller must have prevented new ones.
     pub(super) async fn revoke_all(&self, group: GroupId) {
         if !injected(Bug::UnrevokedReadLease) {
             let followers = Vec::from_iter(self.0.state.lock().followers.keys().copied());
-            join_all(followers.into_iter().map(|replica| self.revoke(group, replica))).await;
+            let followers = followers.into_iter().map(|replica| self.revoke(group, replica));
+            join(join_all(followers), self.0.caches.revoke_all()).await;
         }
     }
 

@@ -132,11 +132,14 @@ impl Lease {
         self.for_reads.mul_f64(LEASE_RATIO).min(MAX_GRANT)
     }
 
-    /// The time until the lease ends, if the replica has one and there are other voters.
+    /// The time for which the lease lasts at least, if the replica has one.
     pub(super) fn remaining(&self, metrics: &RaftMetrics<Consensus>) -> Option<Duration> {
         let leader = Published::from_metrics(metrics)?;
         let state = self.state.read();
         state.established(leader)?;
+        if leader.is_sole_voter() {
+            return Some(self.for_reads);
+        }
         let times = state.acks.iter().map(|(_, sent)| *sent);
         let confirmed =
             times.filter(|since| state.confirms(leader, |sent| sent >= *since)).max()?;

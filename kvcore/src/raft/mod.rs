@@ -15,8 +15,8 @@
 //! - `snapshot`: snapshot transfer and staging.
 //!
 //! The folders share `lease` and `vote_hold` (lease reads), `grants` and `read_lease` (those of followers),
-//! `group_lock` (exclusive use of a group's storage), `config`, `types` and `membership` (openraft setup
-//! and encodings) and `blocking` (disk I/O). `fuzzing` exposes the decoders.
+//! `cache_leases` (those of caches), `group_lock` (exclusive use of a group's storage), `config`, `types` and
+//! `membership` (openraft setup and encodings) and `blocking` (disk I/O). `fuzzing` exposes the decoders.
 //!
 //! The owner of a group triggers log compaction ([`Group::compact_log`]), which purges no further than the
 //! engine has persisted. A replica that needs purged entries gets a snapshot: the group's part of
@@ -26,6 +26,7 @@
 //! each instantiation of openraft costs a minute of compile time.
 
 mod blocking;
+mod cache_leases;
 mod config;
 mod election_backoff;
 #[doc(hidden)]
@@ -46,6 +47,7 @@ mod types;
 mod vote_hold;
 
 pub(crate) use blocking::{blocking, blocking_in_place};
+pub(crate) use cache_leases::{CacheLeases, PendingWrite};
 pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
@@ -58,6 +60,7 @@ pub use storage::memory_log::MemoryLog;
 pub(crate) use storage::offline;
 pub use storage::state_machine::Apply;
 pub use types::Reply;
+pub(crate) use vote_hold::{longest_grant, within_drift};
 
 // Paths of the released version.
 #[doc(hidden)]

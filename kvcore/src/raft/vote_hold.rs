@@ -35,6 +35,16 @@ pub(super) fn with_drift(lease: Duration) -> Duration {
     lease.div_f64(LEASE_RATIO)
 }
 
+/// A time that has passed on any other node's clock before `duration` has on this one.
+pub(crate) fn within_drift(duration: Duration) -> Duration {
+    duration.mul_f64(LEASE_RATIO)
+}
+
+/// The time after which every read lease that was granted until now has ended.
+pub(crate) fn longest_grant() -> Duration {
+    with_drift(MAX_GRANT)
+}
+
 /// The hold on one replica. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct VoteHold {

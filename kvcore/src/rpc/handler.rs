@@ -12,7 +12,7 @@ use super::accepted::Accepted;
 use super::cluster_time::ClusterTime;
 use super::message::{reply, request};
 use crate::types::access::Principal;
-use crate::types::{ClusterId, Error, Kind, NodeId, Owner, Result, os};
+use crate::types::{ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result, os};
 
 /// The peer of a link, as stated in its handshake.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -89,6 +89,12 @@ pub trait Handler: Send + Sync + 'static {
     /// The node's cluster time, for the clients in its process. `None` while it does not serve.
     fn time(&self) -> Option<ClusterTime> {
         None
+    }
+
+    /// Whether the node has a replica of a partition, for the clients in its process.
+    #[doc(hidden)]
+    fn has_replica(&self, _partition: PartitionId) -> bool {
+        false
     }
 
     /// Records that admission control rejected a request.

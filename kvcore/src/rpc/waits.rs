@@ -16,7 +16,7 @@ pub(crate) enum Wait {
     Locks,
     /// The confirmation of leadership.
     ReadIndex,
-    /// The proposal queue, replication, syncs and apply.
+    /// Read caches, the proposal queue, replication, syncs and apply.
     Log,
     /// A thread for reads, and the disk.
     Disk,

@@ -57,8 +57,12 @@ pub(crate) const ATTRIBUTES: FeatureLevel = 15;
 
 /// A new cluster's revisions can start above those of earlier backups, and it still accepts a restore.
 pub(crate) const REVISION_FLOOR: FeatureLevel = 16;
+
+/// Read caches may hold leases. A sole voter can no longer restart with a version that would ignore them.
+pub(crate) const CACHE_LEASES: FeatureLevel = 17;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = REVISION_FLOOR;
+pub const SUPPORTED: FeatureLevel = CACHE_LEASES;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

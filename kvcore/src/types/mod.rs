@@ -26,6 +26,7 @@ mod support;
 mod value;
 
 pub use keyspace::{key_groups, layout, token, watch};
+pub(crate) use operations::changed_keys::{QUEUE_KEYS, key_hash};
 pub use operations::{command, consistency, coordination, transaction};
 pub(crate) use primitives::holder;
 pub use primitives::{consumer, expiry, queue};

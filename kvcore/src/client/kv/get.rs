@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::client::batching::read_queue::{Class, ReadResult, Request, Target};
 use crate::client::batching::waiter::{BatchTask, Responder, Waiter};
+use crate::client::cache::Fill;
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Freshness, Result, Revision};
@@ -51,6 +52,22 @@ impl Client {
             nearest: freshness.nearest,
         });
         match self.execute(partition, operation.into(), freshness, timeout).await?.result {
+            Some(executed::Result::Value(value)) => found(value),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A lease read at the leader, whose result the cache may keep.
+    pub(crate) async fn get_and_cache(
+        &self,
+        fill: Fill,
+        key: Bytes,
+        timeout: Duration,
+    ) -> Result<Found> {
+        self.limits.check_key(&key)?;
+        let (consistency, keys) = (Consistency::Lease.number(), [key.clone()]);
+        let get = execute::Operation::Get(message::Get { key, consistency, nearest: false });
+        match self.fill(fill, get, &keys, timeout).await?.result {
             Some(executed::Result::Value(value)) => found(value),
             _ => Err(unexpected()),
         }

@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
 use super::get::{Found, found};
+use crate::client::cache::Lookup;
 use crate::client::operations::{Attempt, Client, unexpected};
 use crate::client::retry::deadline_after;
 use crate::rpc::message::{self, execute, executed};
@@ -85,17 +86,24 @@ impl Client {
         deadline: Instant,
         total_bytes: &AtomicUsize,
     ) -> Vec<Result<Found>> {
+        let mut fill = match self.get_many_cached(&keys, freshness) {
+            Some(Lookup::Hit(found)) => return found.into_iter().map(Ok).collect(),
+            Some(Lookup::Miss(missed)) => self.begin_fill(missed, &keys),
+            None => None,
+        };
         let mut results = Vec::with_capacity(keys.len());
         while !keys.is_empty() {
             let operation = execute::Operation::GetMany(message::GetMany {
                 partition: partition.0.into(),
                 keys: keys.clone(),
                 consistency: freshness.consistency.number(),
-                nearest: freshness.nearest,
+                nearest: freshness.nearest && fill.is_none(),
             });
-            let execute = operation.into();
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let executed = self.execute(Some(partition), execute, freshness, remaining).await;
+            let executed = match fill.take() {
+                Some(fill) => Box::pin(self.fill(fill, operation, &keys, remaining)).await,
+                None => self.execute(Some(partition), operation.into(), freshness, remaining).await,
+            };
             let values = match executed.map(|executed| executed.result) {
                 Ok(Some(executed::Result::Values(message::Values { values })))
                     if (1..=keys.len()).contains(&values.len()) =>

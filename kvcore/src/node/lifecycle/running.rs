@@ -130,6 +130,7 @@ impl Node {
             core.disk.storage.abort_log();
         }
         core.host.stop().await;
+        core.host.lease_marker.clear();
         core.cluster.metadata.stop().await;
         core.backups.clear();
         incarnation::save(&core.cluster, &core.disk).await;

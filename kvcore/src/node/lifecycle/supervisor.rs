@@ -23,7 +23,7 @@ use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
 use crate::tasks::Restarts;
 use crate::types::config::NodeOptions;
-use crate::types::{Environment, Error, NodeId, Result, level};
+use crate::types::{Environment, Error, NodeId, PartitionId, Result, level};
 
 /// The pause after a failed attempt, and how long a close waits for the last report of a drain.
 const RETRY: Duration = Duration::from_secs(1);
@@ -60,6 +60,10 @@ impl Handler for Current {
 
     fn time(&self) -> Option<ClusterTime> {
         self.0.read().1.time()
+    }
+
+    fn has_replica(&self, partition: PartitionId) -> bool {
+        self.0.read().1.has_replica(partition)
     }
 }
 

@@ -88,6 +88,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("replica_lag_entries", Some(lag(&core.host)), "The most log entries that a follower of a leader on this node lacks."),
         ("leaders", count(status.leaders), "Partitions that this node leads."),
         ("read_leases", sum(&|replica| replica.local_reads.has_lease().into()), "Partitions for which this node holds a read lease as a follower."),
+        ("cache_leases", sum(&|replica| replica.group().cache_leases().count() as u64), "Leases that the read caches of other processes hold from this node's leaders."),
         ("leader_changes_total", Some(core.counters.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
         ("workers_busy_percent", Some(core.host.cpu.lock().busy_percent.into()), "How much of the last seconds this node's worker threads ran or waited for a core."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),

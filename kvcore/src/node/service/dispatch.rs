@@ -36,7 +36,7 @@ use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Origin, waits}
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
-use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, Result};
+use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result};
 
 /// The node's request handler. Returns `Unavailable` before startup and after shutdown.
 pub(crate) struct Handlers {
@@ -229,7 +229,7 @@ impl Handler for Handlers {
                 return failed(error);
             }
             core.sampler.record(origin, execute, &core.env);
-            execute.owner = origin.owner.0;
+            (execute.owner, execute.in_process) = (origin.owner.0, origin.connection.is_none());
             if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
                 self.reservations.restrict(&core.cluster, origin, reserve);
             }
@@ -303,6 +303,10 @@ impl Handler for Handlers {
 
     fn time(&self) -> Option<ClusterTime> {
         self.core.read().as_ref().map(|core| core.cluster.pool.time().clone())
+    }
+
+    fn has_replica(&self, partition: PartitionId) -> bool {
+        self.core.read().as_ref().is_some_and(|core| core.host.has_replica(partition))
     }
 
     fn count_rejection(&self) {

@@ -22,7 +22,7 @@ use crate::node::context::KvService;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, reply, request};
-use crate::rpc::operation::{Retry, Route, describe_execute, weight};
+use crate::rpc::operation::{Retry, Route, describe_execute, renews_cache_lease, weight};
 use crate::rpc::waits::Wait;
 use crate::types::{
     Budget, Change, Command, Consistency, Error, Freshness, Kind, Layout, Limits, MemoryPermit,
@@ -168,11 +168,13 @@ pub(super) async fn run_at_leaf(
     let eligible = freshness
         .is_some_and(|it| local_reads::applies(&service.options, it.consistency))
         && local_reads::is_eligible(&execute);
-    let local =
-        eligible && replica.as_ref().is_some_and(|it| local_reads::can_serve(&service.cluster, it));
+    // Only the leader can register keys for a cache.
+    let local = eligible
+        && execute.cache_lease == 0
+        && replica.as_ref().is_some_and(|it| local_reads::can_serve(&service.cluster, it));
     if let Some(replica) = replica.as_ref().filter(|replica| local || serves(replica, any_replica))
     {
-        if !any_replica && !local {
+        if !any_replica && !local && !execute.operation.as_ref().is_some_and(renews_cache_lease) {
             let operations = describe_execute(&execute).route.operations();
             replica.requests.fetch_add(operations as u64, Ordering::Relaxed);
         }
@@ -199,7 +201,7 @@ pub(super) async fn run_at_leaf(
             None => return write(service, layout, replica, execute, permit, timeout).await,
         };
         if eligible && let Ok(answer) = &done {
-            service.host.local_reads.count(local_reads::was_local(answer));
+            service.host.local_reads.count(local_reads::was_local(answer), execute.in_process);
         }
         match done {
             // Another replica may be able to serve it.
@@ -208,7 +210,7 @@ pub(super) async fn run_at_leaf(
         }
     }
     if eligible {
-        service.host.local_reads.count(false);
+        service.host.local_reads.count(false, false);
     }
     if execute.hops >= MAX_HOPS {
         return Err(Error::no_leader("this node does not know the partition's leader")

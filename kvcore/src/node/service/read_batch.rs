@@ -65,7 +65,10 @@ pub(super) async fn run(
     let can_serve = |replica: &Replica| {
         local && local_reads::can_serve(cluster, replica) || serves(replica, freshness.anywhere())
     };
-    let ready = ready(host, &partitions, consistency, &can_serve).await;
+    // Only a follower's lease depends on the keys.
+    let keys = batch.keys.iter().filter(|_| local && batch.scans.is_empty());
+    let keys = Vec::from_iter(keys.map(|key| &key[..]));
+    let ready = ready(host, &partitions, (consistency, &keys), &can_serve).await;
     let (permit, needs_leader) = (Arc::new(permit), !freshness.anywhere() && !local);
     let mut results = Vec::from_iter(partitions.iter().map(|_| message::ReadResult::default()));
     let (mut on_disk, mut hits) = (Vec::new(), 0);
@@ -126,7 +129,7 @@ pub(super) async fn run(
         // The others are counted when they are sent again.
         let answered = partitions.iter().zip(&results).filter(|(_, read)| read.result.is_some());
         for (_, achieved) in answered.filter_map(|(partition, _)| ready.get(partition)) {
-            host.local_reads.count(*achieved == Consistency::Lease);
+            host.local_reads.count(*achieved == Consistency::Lease, false);
         }
     }
     let counted = needs_leader && !results.iter().all(found);
@@ -165,7 +168,7 @@ fn partitions(
 async fn ready(
     host: &Host,
     partitions: &[PartitionId],
-    consistency: Consistency,
+    (consistency, keys): (Consistency, &[&[u8]]),
     can_serve: &impl Fn(&Replica) -> bool,
 ) -> Ready {
     // `collect` would sort all of them first.
@@ -173,7 +176,7 @@ async fn ready(
     distinct.extend(partitions.iter().dedup());
     let confirm = |partition| async move {
         let replica = host.replica(partition).filter(|it| can_serve(it))?;
-        let achieved = replica.ensure_fresh(consistency).await.ok()?;
+        let achieved = replica.ensure_fresh_for(consistency, keys).await.ok()?;
         Some((partition, (replica, achieved)))
     };
     without_slow(distinct.into_iter().map(confirm).collect()).await.into_iter().collect()

@@ -24,16 +24,25 @@ pub(super) async fn read(
     freshness: Freshness,
     permit: &MemoryPermit,
 ) -> Result<message::Executed> {
-    let found = find(service, replica, execute, freshness.consistency, permit).await;
-    let result = found
-        .map_err(|error| handle_read_error(&service.cluster, &service.host, replica, error))?;
-    replica.check_restored()?;
-    let shows_absence = match &result {
-        executed::Result::Value(value) => !value.found,
-        executed::Result::Values(all) => all.values.iter().any(|value| !value.found),
-        other => matches!(other, executed::Result::Page(_)),
+    let read_error = |error| handle_read_error(&service.cluster, &service.host, replica, error);
+    let to_cache = match &execute.operation {
+        _ if execute.cache_lease == 0 => None,
+        Some(execute::Operation::Get(get)) => Some(std::slice::from_ref(&get.key)),
+        Some(execute::Operation::GetMany(many)) => Some(&many.keys[..]),
+        _ => None,
     };
-    let mut executed = service.cluster.executed(Some(result));
+    let to_cache = to_cache.map(|keys| (keys, replica.register_cached(execute.cache_lease, keys)));
+    let result =
+        find(service, replica, execute, freshness.consistency, permit).await.map_err(read_error)?;
+    let mut cache_us = Vec::new();
+    if let Some((keys, registered)) = to_cache {
+        let times = Box::pin(replica.cache_times(keys, result.values(), &registered));
+        cache_us = times.await.map_err(read_error)?;
+    }
+    replica.check_restored()?;
+    let shows_absence = matches!(result, executed::Result::Page(_))
+        || result.values().iter().any(|value| !value.found);
+    let mut executed = message::Executed { cache_us, ..service.cluster.executed(Some(result)) };
     if shows_absence && !freshness.anywhere() {
         executed.deletion_counts.push(deletion_count(replica));
     }
@@ -162,7 +171,8 @@ async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<m
     if keys.len() > limits::READ_BATCH {
         return Ok(None);
     }
-    let (achieved, mut bytes) = (replica.ensure_fresh(Consistency::Lease).await?, 0);
+    let names = Vec::from_iter(keys.iter().map(|key| &key[..]));
+    let (achieved, mut bytes) = (replica.ensure_fresh_for(Consistency::Lease, &names).await?, 0);
     let cached = |key: &Bytes| {
         if replica.is_key_locked(key, achieved)
             || replica.is_overdue_cached(key, achieved)? != Some(false)

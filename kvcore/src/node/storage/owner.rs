@@ -10,10 +10,11 @@ use crate::types::Result;
 use crate::types::os::{Owner, as_process, give_to_owner};
 
 /// The names of the files beside the subdirectories, without their extensions.
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     LOCK,
     "identity",
     "reserve",
+    "distkv-cache-leases",
     "distkv-drain",
     "distkv-network",
     "distkv-peers",

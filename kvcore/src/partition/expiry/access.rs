@@ -229,6 +229,14 @@ impl Replica {
         self.check_read(cached.and_then(|it| it.map(records::decode_or_default).transpose()))
     }
 
+    /// The expiry records of keys, as applied here.
+    pub(in crate::partition) async fn expiry_records(&self, of: &[Bytes]) -> Result<Vec<Record>> {
+        match self.sweeper.earliest.was_used() {
+            true => self.records(of).await,
+            false => Ok(vec![Record::new(); of.len()]),
+        }
+    }
+
     async fn records(&self, of: &[Bytes]) -> Result<Vec<Record>> {
         if of.len() <= INLINE_KEYS
             && let Some(all) =

@@ -1,4 +1,4 @@
-//! Grants read leases to followers.
+//! Grants read leases to followers and to caches.
 //!
 //! A grant ends before the leader's own lease, so only the leader could cause an election during it. To do so it
 //! first ends its own lease, and then checks the grants or the vote hold. Granting uses the opposite order, so at
@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use prometheus::Histogram;
 
 use super::Group;
+use crate::raft::cache_leases::CacheLeases;
 use crate::raft::read_lease::ReadLease;
 use crate::raft::vote_hold::with_drift;
 use crate::rpc::{Pool, message};
@@ -62,6 +63,49 @@ impl Group {
     /// Ends a follower's read lease, so that writes no longer wait for it.
     pub(crate) async fn revoke_read_lease(&self, holder: u64) {
         self.grants.revoke(self.tag.group, holder).await;
+    }
+
+    /// The leases that this replica has granted to caches.
+    pub(crate) fn cache_leases(&self) -> &CacheLeases {
+        self.grants.caches()
+    }
+
+    /// Whether the leader's own lease is too short for a grant, and needs a ReadIndex round.
+    pub(crate) fn must_confirm_for_caches(&self, term: u64) -> bool {
+        self.quiescence.record_request();
+        let own = self.grantable(term, self.tag.replica.0);
+        own.is_none_or(|(_, left)| left < self.lease.longest_grant() * 2 / 3)
+    }
+
+    /// Adds or extends the lease of a cache. Returns its duration from now, and the keys that the holder must drop first.
+    ///
+    /// Renewals are due at common times of `boot_time`, so that those of a holder's partitions share their packets.
+    ///
+    /// # Errors
+    /// `Unavailable` if the lease has ended, this replica has no leader lease, or the membership is changing.
+    pub(crate) fn grant_cache_lease(
+        &self,
+        lease: u64,
+        is_new: bool,
+        term: u64,
+        boot_time: Duration,
+    ) -> Result<(Duration, Vec<u64>)> {
+        let (own, longest) = (self.tag.replica.0, self.lease.longest_grant());
+        let period = (longest / 3).as_micros().max(1);
+        let renew_in = Duration::from_micros((period - boot_time.as_micros() % period) as u64);
+        let granted = self.grantable(term, own).and_then(|_| {
+            if is_new {
+                self.cache_leases().add(lease, term);
+            }
+            let invalidated =
+                self.cache_leases().extend(lease, term, with_drift(longest), renew_in)?;
+            self.inbox.vote_hold.cover_grant(longest);
+            Some((self.grantable(term, own)?.1.min(longest), invalidated))
+        });
+        granted.ok_or_else(|| {
+            let cause = "the cache lease has ended, or the leader can grant none now";
+            Error::new(Kind::Unavailable, cause).with("group", self.tag.group).blocked()
+        })
     }
 
     /// The node of a voter and the rest of the leader's lease, unless the membership is changing.

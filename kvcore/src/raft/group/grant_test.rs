@@ -18,7 +18,7 @@ async fn granted(nodes: &[TestNode]) -> (Group, usize, Instant) {
         let grant = leader.grant_read_lease(nodes[holder].replica.0, &nodes[first].pool, &waits);
         if let Ok(lease) = grant.await {
             accept(&lease);
-            assert!(follower.read_lease().valid_at(Duration::ZERO).is_some());
+            assert!(follower.read_lease().valid_at(Duration::ZERO, std::iter::empty()).is_some());
             return (leader, holder, requested);
         }
     }
@@ -30,7 +30,10 @@ async fn a_write_commits_without_an_unreachable_holder_only_after_its_lease() {
     let (_, holder, requested) = granted(&nodes).await;
     nodes[holder].pool.close().await;
     propose(&nodes, "after").await;
-    assert_eq!(nodes[holder].group().read_lease().valid_at(requested.elapsed()), None);
+    assert_eq!(
+        nodes[holder].group().read_lease().valid_at(requested.elapsed(), std::iter::empty()),
+        None
+    );
     close(nodes).await;
 }
 
@@ -39,7 +42,10 @@ async fn a_transfer_ends_the_lease_first() {
     let nodes = three_nodes().await;
     let (old, holder, requested) = granted(&nodes).await;
     transfer_leadership(&old, &nodes[(holder + 1) % 3].group()).await;
-    assert_eq!(nodes[holder].group().read_lease().valid_at(requested.elapsed()), None);
+    assert_eq!(
+        nodes[holder].group().read_lease().valid_at(requested.elapsed(), std::iter::empty()),
+        None
+    );
     close(nodes).await;
 }
 
@@ -49,6 +55,9 @@ async fn a_leader_becomes_the_only_voter_only_after_the_lease() {
     let (leader, holder, requested) = granted(&nodes).await;
     let alone = BTreeSet::from([leader.tag().replica]);
     leader.change_voters(&alone, true, leader.leads_in().unwrap()).await.unwrap();
-    assert_eq!(nodes[holder].group().read_lease().valid_at(requested.elapsed()), None);
+    assert_eq!(
+        nodes[holder].group().read_lease().valid_at(requested.elapsed(), std::iter::empty()),
+        None
+    );
     close(nodes).await;
 }

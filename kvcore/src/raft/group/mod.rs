@@ -2,7 +2,7 @@
 //!
 //! - `read_index`: ReadIndex and lease reads.
 //! - `confirm`: leadership confirmation with one message per node.
-//! - `grant`: read leases for followers.
+//! - `grant`: read leases for followers and caches.
 //! - `leadership`: transfers and elections.
 //! - `voters`: membership changes.
 //! - `compaction`: log compaction.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use openraft::EntryPayload;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
@@ -21,8 +22,8 @@ use crate::raft::snapshot::staging::Staging;
 use crate::raft::storage::log_store;
 use crate::raft::storage::state_machine::Raft;
 use crate::raft::types::{
-    Consensus, SnapshotMeta, StoredMembership, missing, position_from_wire, position_to_wire,
-    vote_from_wire, vote_to_wire,
+    Consensus, Payload, SnapshotMeta, StoredMembership, missing, position_from_wire,
+    position_to_wire, vote_from_wire, vote_to_wire,
 };
 use crate::raft::vote_hold::VoteHold;
 use crate::rpc::Answer;
@@ -72,6 +73,11 @@ impl Inbox {
         let (raft, backoff) = (self.raft.clone(), self.backoff.clone());
         let (read_lease, term) = (self.read_lease.clone(), request.vote.leader_id.term);
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let payloads = request.entries.iter().filter_map(|entry| match &entry.payload {
+            EntryPayload::Normal(Payload(payload)) => Some((entry.log_id.index, &payload[..])),
+            _ => None,
+        });
+        let changes = read_lease.changes(request.prev_log_id.map_or(0, |id| id.index), payloads);
         let mut outcome = Box::pin(async move { raft.append_entries(request).await });
         // The first poll enqueues the request in openraft. Polling here preserves arrival order.
         let early = (&mut outcome).now_or_never();
@@ -83,7 +89,8 @@ impl Inbox {
             let mut appended = message::Appended::default();
             match outcome.map_err(stopped)? {
                 Ok(matched) => {
-                    read_lease.record_received(term, matched.or(last).map_or(0, |id| id.index));
+                    let index = matched.or(last).map_or(0, |id| id.index);
+                    read_lease.record_received(term, index, &changes);
                     quiescence.record_contact();
                     progress.record_appended();
                     backoff.end();

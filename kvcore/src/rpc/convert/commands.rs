@@ -49,6 +49,8 @@ impl From<Command> for message::Execute {
             hops: 0,
             rules: None,
             report_expiry: false,
+            cache_lease: 0,
+            in_process: false,
             owner: command.owner.0,
             operation,
         }
@@ -278,6 +280,17 @@ impl TryFrom<message::Outcome> for Outcome {
                 Ok(Outcome::Deleted { existed: deleted.existed })
             }
             None => Err(Error::internal("unexpected reply type for a change")),
+        }
+    }
+}
+
+impl message::executed::Result {
+    /// The values in the answer to a get or a `get_many`.
+    pub(crate) fn values(&self) -> &[message::Value] {
+        match self {
+            Self::Value(value) => std::slice::from_ref(value),
+            Self::Values(all) => &all.values,
+            _ => &[],
         }
     }
 }

@@ -118,6 +118,6 @@ fn of_step(step: &Step, visit: &mut dyn FnMut(&[u8], Effect)) {
         Step::InspectQueue(it) => visit(&it.queue, Effect::Read),
         Step::Subscribe(it) => it.filter.iter().for_each(|filter| visit(&filter.key, Effect::Read)),
         // Polls have their own rate limit.
-        Step::Poll(_) | Step::Declare(_) | Step::Recall(_) => {}
+        Step::Poll(_) | Step::Declare(_) | Step::Recall(_) | Step::RenewCacheLease(_) => {}
     }
 }

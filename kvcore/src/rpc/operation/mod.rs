@@ -11,4 +11,4 @@ mod table;
 
 pub(crate) use description::{Audit, Description, Feature, Needs, Priority, Retry, Route};
 pub(crate) use effects::{Effect, each_effect};
-pub(crate) use table::{LABELS, describe, describe_execute, may_write, weight};
+pub(crate) use table::{LABELS, describe, describe_execute, may_write, renews_cache_lease, weight};

@@ -17,8 +17,8 @@ use crate::rpc::message::request::Body;
 use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
 use crate::rpc::message::{self, Execute, backup, colocate, lease_call, manage, operate, restore};
 use crate::types::level::{
-    ACCESS_CONTROL, COORDINATION, DEPLOYS, KEEP_TTL, KEY_GROUPS, QUOTAS, RESTORE, SCALING,
-    TRANSACTIONS,
+    ACCESS_CONTROL, CACHE_LEASES, COORDINATION, DEPLOYS, KEEP_TTL, KEY_GROUPS, QUOTAS, RESTORE,
+    SCALING, TRANSACTIONS,
 };
 use crate::types::{Consistency, limits};
 
@@ -173,6 +173,13 @@ pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
     }
 }
 
+pub(crate) fn renews_cache_lease(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::Coordinate(message::Coordinate { step: Some(Step::RenewCacheLease(_)) })
+    )
+}
+
 /// Whether a request may change what a backup holds, also if it was forwarded.
 pub(crate) fn may_write(request: &Body) -> bool {
     let operation =
@@ -183,6 +190,7 @@ pub(crate) fn may_write(request: &Body) -> bool {
         }
         Needs::Member | Needs::NodeAudited(_) | Needs::Backup | Needs::BackupAudited(_) => false,
         Needs::Commit(commit) => !commit.writes.is_empty(),
+        Needs::Node if operation.is_some_and(renews_cache_lease) => false,
         // The steps of a transaction or a restore.
         Needs::Node | Needs::Admin => operation.is_some(),
         Needs::Write(_) | Needs::ReadWrite(_) | Needs::Lock(_) | Needs::WriteAll(_) => true,
@@ -300,6 +308,10 @@ fn describe_step(step: &Step) -> Description<'_> {
         }
         Step::Declare(_) | Step::Recall(_) => {
             (uncounted("key_groups"), Node, Some(Feature(KEY_GROUPS, "a key group")), Client, Ambiguous)
+        }
+        // Its holder can delay writes.
+        Step::RenewCacheLease(_) => {
+            (uncounted("cache_lease"), Node, Some(Feature(CACHE_LEASES, "a read cache")), Waiting, Safe)
         }
         Step::Poll(it) => (uncounted("poll"), Watch(&it.filters), coordination("a watch"), Poll, Safe),
     };

@@ -12,7 +12,7 @@ use crate::rpc::cluster_time::ClusterTime;
 use crate::rpc::handler::{Caller, Handler, run_handler};
 use crate::rpc::message::{reply, request};
 use crate::rpc::operation::{Priority, describe};
-use crate::types::{NodeId, Result};
+use crate::types::{NodeId, PartitionId, Result};
 
 /// A call target: a node by id, any process at an address, or this process.
 /// Cheap to clone; every clone may be used from any thread.
@@ -84,6 +84,11 @@ impl Peer {
             PeerKind::Local { handler, .. } => handler.time(),
             PeerKind::Remote { pool, .. } => Some(pool.time.clone()),
         }
+    }
+
+    /// Whether this is a node in this process with a replica of the partition.
+    pub(crate) fn has_replica(&self, partition: PartitionId) -> bool {
+        matches!(&self.0, PeerKind::Local { handler, .. } if handler.has_replica(partition))
     }
 
     /// Whether there is a live link.

@@ -6,9 +6,11 @@
 //! - `coordination`: the commands that carry elapsed time.
 //! - `outcome`: the results of commands.
 //! - `command`: all write commands.
+//! - `changed_keys`: the keys that a command may change.
 //! - `validation`: checks against the limits.
 
 mod change;
+pub(super) mod changed_keys;
 pub mod command;
 pub mod consistency;
 pub mod coordination;

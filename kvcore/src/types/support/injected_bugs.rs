@@ -78,6 +78,26 @@ pub enum Bug {
     VotingGrantor,
     /// A drain shrinks the groups although silent members may return.
     EarlyShrink,
+    /// A leader registers a key for a cache while a write of it is pending.
+    CachedDuringWrite,
+    /// A write does not wait for the caches that have its key.
+    IgnoredCache,
+    /// Read leases ignore the keys that a transaction prepares.
+    UnannouncedPrepare,
+    /// Read leases ignore a change of a key's TTL.
+    UnannouncedTtl,
+    /// Read leases ignore the seal of a split.
+    UnannouncedSeal,
+    /// Read leases ignore the fence of a key group.
+    UnannouncedFence,
+    /// A cache stores a reply that an invalidation has overtaken.
+    CachedOvertakenReply,
+    /// A cache keeps its entries when their lease ends.
+    KeptAfterLease,
+    /// A cache serves a key after its TTL.
+    CachedPastTtl,
+    /// A restarted sole voter accepts writes while the leases of caches may be valid.
+    ForgottenCaches,
 }
 
 /// Whether the bug is enabled.

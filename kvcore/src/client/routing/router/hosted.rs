@@ -92,6 +92,12 @@ impl Router {
         self.0.table.read().members.contains_key(&node).then_some(node)
     }
 
+    /// Whether this process hosts a node with a replica of the partition.
+    pub(in crate::client) fn hosts_replica(&self, partition: PartitionId) -> bool {
+        let Some((hosted, _)) = self.0.hosted.get() else { return false };
+        hosted.0.read().as_ref().is_some_and(|node| node.peer.has_replica(partition))
+    }
+
     pub(in crate::client) fn holds(&self, node: NodeId, partition: PartitionId) -> bool {
         let table = self.0.table.read();
         table.replicas.get(usize::from(partition.0)).is_some_and(|nodes| nodes.contains(&node))

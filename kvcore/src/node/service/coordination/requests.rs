@@ -81,6 +81,7 @@ pub(in crate::node::service) fn partition_of(
         Step::InspectQueue(it) => check_queue_prefix(&it.queue).and_then(|()| by_key(&it.queue)),
         Step::Declare(step) => by_number(step.partition),
         Step::Recall(recall) => by_number(recall.partition),
+        Step::RenewCacheLease(renew) => by_number(renew.partition),
         Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
             poll.filters.iter().try_for_each(check)?;
             by_number(poll.partition)
@@ -124,6 +125,17 @@ pub(in crate::node::service) async fn serve(
         Step::InspectQueue(request) => queues::inspect(host, replica, request, timeout).await,
         Step::Declare(step) => leaf::serve(service, replica, step).await,
         Step::Recall(recall) => retries::serve(replica, recall).await,
+        Step::RenewCacheLease(request) => {
+            replica.group().cache_leases().acknowledge(request);
+            host.local_reads.count_cached(request.hits);
+            if request.release {
+                return Ok(cluster.executed(None));
+            }
+            if request.lease == 0 {
+                host.lease_marker.set().await?;
+            }
+            replica.renew_cache_lease(request).await.map(executed::Result::CacheLease)
+        }
         Step::Poll(request) => poll(host, replica, request, execute.rules.is_none(), timeout).await,
         Step::Lease(message::LeaseCall { lease, action: Some(action) })
             if !matches!(action, Action::GrantMs(_)) =>

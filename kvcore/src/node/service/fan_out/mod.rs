@@ -121,8 +121,8 @@ impl<'a> FanOut<'a> {
                     executed::Result::Found(true)
                 }
                 Step::Declare(_) | Step::Recall(_) => return Err(Error::sealed()),
-                // Journal positions are per leaf.
-                Step::Subscribe(_) | Step::Poll(_) => return Ok(None),
+                // Journal positions and cache leases are per leaf.
+                Step::Subscribe(_) | Step::Poll(_) | Step::RenewCacheLease(_) => return Ok(None),
                 _ => return Err(unexpected()),
             },
             _ => return Err(unexpected()),
