@@ -265,6 +265,8 @@ BUGS := SkippedSync ForgottenVote EndlessLease StaleConfirmation LostSessions Ha
 	LostDecision IgnoredLock NoDeletionList DroppedEvent EarlyExpiry UnloggedExpiry UncheckedFence UnconfirmedCut UnresolvedCut \
 	ServingParent UninheritedSessions SkippedFence JobClaimedTwice IgnoredStall NoElectionBackoff TransferToSlowDisk IgnoredLinks \
 	IgnoredZones NoLeaderBackoff
+LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
+	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches
 test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 8
 	$(SIM) --seeds 8 --mixed-timeouts
@@ -273,10 +275,8 @@ test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 200 --deploys --inject NoProbation
 	$(SIM) --seeds 200 --deploys --inject EarlyShrink
 	$(SIM) --seeds 8 --local-reads --mixed-timeouts
-	$(SIM) --seeds 200 --local-reads --inject IgnoredHolder
-	$(SIM) --seeds 200 --local-reads --inject UnappliedLocalRead
-	$(SIM) --seeds 200 --local-reads --inject UnrevokedReadLease
-	$(SIM) --seeds 200 --local-reads --inject VotingGrantor
+	$(SIM) --seeds 8 --local-reads --deploys
+	for bug in $(LEASE_BUGS); do $(SIM) --seeds 200 --local-reads --inject $$bug; done
 	for bug in $(BUGS); do $(SIM) --seeds 200 --inject $$bug; done
 	$(SIM) --seeds 200 --inject WrongIdentity --quiet
 

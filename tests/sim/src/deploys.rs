@@ -11,6 +11,7 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use crate::caches::Caches;
 use crate::clients::{Callers, connect};
 use crate::machine::{self, HostId, Link};
 use crate::nodes::{NodeSlot, address};
@@ -63,11 +64,12 @@ struct Service {
 }
 
 /// Runs the scenario of one seed.
-pub fn run(seed: u64, _: &Options, report: &mut SeedReport) -> Outcome {
+pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
     let (ephemeral, random) = (seed % 2 == 1, SmallRng::seed_from_u64(seed));
     let (zoned, auto) = (seed.is_multiple_of(5), seed.is_multiple_of(3));
     let mut service =
         Service { running: Vec::new(), stopping: Vec::new(), ephemeral, zoned, auto, random };
+    let mut caches = options.local_reads.then(|| Caches::new(seed, false, !auto));
     service.add(3);
     service.ready()?;
     let endpoints = Vec::from_iter((1..=HOSTS).map(address));
@@ -79,6 +81,7 @@ pub fn run(seed: u64, _: &Options, report: &mut SeedReport) -> Outcome {
     })?;
     let scaling = Scaling { automatic: false, few_replicas: false, keeps_plain: true };
     let callers = Callers::start(2, &endpoints, seed, scaling);
+    caches.iter_mut().for_each(|caches| caches.start_writers(&endpoints));
     let events = Vec::from_iter(FOR_ALL.iter().chain(FOR_EPHEMERAL.iter().filter(|_| ephemeral)));
     let mut history = Vec::new();
     for nth in 0..EVENTS + usize::from(ephemeral) {
@@ -102,6 +105,7 @@ pub fn run(seed: u64, _: &Options, report: &mut SeedReport) -> Outcome {
         }
         other => Err(format!("{history:?}: a dead member remains: {other:?}")),
     })?;
+    caches.map_or(Ok(()), |caches| caches.join(&mut report.faults))?;
     let mut operations = callers.join();
     let last = final_reads(&client, &mut operations)?;
     report.operations = operations.len();

@@ -9,6 +9,7 @@
 
 mod approved_stops;
 mod backups;
+mod caches;
 mod checks;
 mod clients;
 mod coordination;

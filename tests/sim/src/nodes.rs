@@ -159,6 +159,7 @@ impl NodeSlot {
             let exit_error = match Node::start_with(config).wait() {
                 Ok(node) => {
                     *state.lock().unwrap() = NodeState::Up(node.clone());
+                    crate::caches::read_in(&node);
                     let departed = node.departed().wait().err();
                     // The thread that closed the node records the result.
                     if departed.as_ref().is_some_and(|reason| reason.kind() == Kind::Closed) {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Options;
 use crate::backups::{self, Backups};
+use crate::caches::{self, Caches};
 use crate::clients::{Callers, HistoryEntry, connect, keys, number};
 use crate::coordination::Coordination;
 use crate::faults::FaultInjector;
@@ -73,6 +74,7 @@ pub fn run_seed(seed: u64, options: &Options) -> SeedReport {
 fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), String> {
     if !options.quiet && options.local_reads {
         local_reads::check(seed, &mut report.faults)?;
+        caches::targeted::check(seed, &mut report.faults)?;
     } else if !options.quiet {
         sustained::check(seed)?;
         approved_stops::check(seed, &mut report.faults)?;
@@ -80,6 +82,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     let mut slots: Vec<NodeSlot> = (1..=options.hosts)
         .map(|host| NodeSlot::new(host, options.mixed_timeouts.then_some(seed)))
         .collect();
+    let mut caches = options.local_reads.then(|| Caches::new(seed, false, true));
     let hosts: Vec<HostId> = slots.iter().map(NodeSlot::host).collect();
     for slot in &mut slots[..3] {
         slot.bootstrap_expect = Some(3);
@@ -93,6 +96,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     let scaling = Scaling::of(seed, options.hosts);
     wait(RECOVERY_TIMEOUT, || scaling.configure(&client))?;
     let groups = Groups::start(&endpoints, &slots, seed, scaling)?;
+    caches.iter_mut().for_each(|caches| caches.start_writers(&endpoints));
     let batches = Batches::start(&endpoints, seed);
     let retries = Retries::start(&endpoints);
     let mut coordination = Coordination::start(&endpoints, &slots, seed);
@@ -144,6 +148,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     callers.stop();
     batches.stop();
     retries.stop();
+    caches.iter().for_each(Caches::stop);
     let recovered = recovered.and_then(|()| transactions.check_locks(&slots, &client));
     transactions.join();
     report.transactions = transactions.counts();
@@ -153,6 +158,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     injector.violation.map_or(Ok(()), Err)?;
     // A consistency violation is more informative than a failed recovery, so report it first.
     checks::linearizable(&history)?;
+    caches.map_or(Ok(()), |caches| caches.join(&mut report.faults))?;
     backed_up?;
     recovered?;
 
