@@ -45,7 +45,8 @@ impl Replica {
     /// waits for the transactions that have locked a key before.
     pub(crate) fn register_cached(&self, lease: u64, keys: &[Bytes]) -> Vec<bool> {
         let hashes = Vec::from_iter(keys.iter().map(|key| key_hash(key)));
-        if keys.len() > limits::READ_BATCH || hashes.contains(&QUEUE_KEYS) {
+        // No holder could end its lease after a split, so stopping the replica would wait for that.
+        if self.is_sealed() || keys.len() > limits::READ_BATCH || hashes.contains(&QUEUE_KEYS) {
             return Vec::new();
         }
         self.group().cache_leases().register(lease, &hashes, self.cache_table_bytes)
