@@ -15,59 +15,15 @@ use super::config::options::{CallOptions, ClientOptions};
 use super::drain::Drainer;
 use super::execution::op::{Op, may_wait};
 use super::execution::runtime::{Runtime, enter};
+pub use super::kv::results::{Changed, Entry};
 use super::participant::Participant;
 use super::process::fork;
 use super::process::system;
-use crate::client::{self, Found, Grouping, Router, RouterSeed, RoutingMode};
+use crate::client::{self, Grouping, Router, RouterSeed, RoutingMode};
 use crate::rpc::Pool;
 use crate::types::config::{Credentials, NodeOptions};
 use crate::types::expiry::Expiry;
-use crate::types::{Change, Consistency, Error, Kind, Outcome, Result, Revision, limits};
-
-/// A value and the revision that wrote it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    /// The value.
-    pub value: Bytes,
-    /// The revision of its partition when it was written.
-    pub revision: Revision,
-    /// The consistency level of the read: the requested one or stronger.
-    pub consistency: Consistency,
-}
-
-impl Entry {
-    pub(super) fn of(found: Found) -> Option<Entry> {
-        let (value, revision) = found.value?;
-        Some(Entry { value, revision, consistency: found.consistency })
-    }
-}
-
-/// The result of one change in a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changed {
-    /// The value was written.
-    Put {
-        /// The revision of the new value.
-        revision: Revision,
-    },
-    /// The key was deleted, or was already absent.
-    Deleted {
-        /// Whether it existed.
-        existed: bool,
-    },
-}
-
-impl TryFrom<Outcome> for Changed {
-    type Error = Error;
-
-    fn try_from(outcome: Outcome) -> Result<Changed> {
-        match outcome {
-            Outcome::Put { revision } => Ok(Changed::Put { revision }),
-            Outcome::Deleted { existed } => Ok(Changed::Deleted { existed }),
-            _ => Err(Error::internal("unexpected response type for a write")),
-        }
-    }
-}
+use crate::types::{Change, Consistency, Error, Kind, Result, Revision, limits};
 
 /// A handle for key-value operations, through an in-process node or over the network. Cheap to clone, usable
 /// from any thread; all clones share one session and are closed together.
@@ -149,6 +105,15 @@ impl Client {
             drainer: participant.as_ref().map(|it| it.drainer.clone()),
             participant: Mutex::new(participant),
         }))
+    }
+
+    /// Gives a new thin client the read cache of a worker, because the simulation has no shared stores.
+    #[cfg(feature = "planted")]
+    pub fn with_read_cache(mut self) -> Client {
+        if let Some(inner) = Arc::get_mut(&mut self.0) {
+            (inner.client, inner.local_reads) = (inner.client.clone().with_cache(), true);
+        }
+        self
     }
 
     /// A client of an in-process node. It is closed with the node.

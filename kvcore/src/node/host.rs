@@ -12,10 +12,10 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::lease_marker::LeaseMarker;
 use super::local_read_metrics::LocalReadMetrics;
 use super::storage::Storage;
 use super::storage::corruption::CorruptReplicas;
-use super::storage::lease_marker::LeaseMarker;
 use crate::engine::{keys, range_deletes};
 use crate::metadata::{Metadata, State};
 use crate::partition::{ChangeBudget, ExpiryLimit, ReadPools, Replica, ReplicaOptions};

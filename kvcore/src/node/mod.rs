@@ -4,7 +4,7 @@
 //! background tasks until the node is stopped. Each module imports only from earlier lines of this
 //! list:
 //!
-//! - `storage`: the data directory, log and storage engine.
+//! - `storage`: the data directory, log and storage engine; `lease_marker`: the file that says that caches may hold leases.
 //! - `host`: the partition replicas on this node.
 //! - `outbox`: queued steps of transactions; `poll_rate`: the rate limit on polls for changes.
 //! - `pinned_views`: the views of backups in progress; `offline`: restore and salvage, without a running node.
@@ -26,6 +26,7 @@ mod compaction;
 mod context;
 mod health;
 mod host;
+mod lease_marker;
 mod lifecycle;
 mod local_read_metrics;
 mod metrics;

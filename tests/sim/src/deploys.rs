@@ -81,7 +81,7 @@ pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
     })?;
     let scaling = Scaling { automatic: false, few_replicas: false, keeps_plain: true };
     let callers = Callers::start(2, &endpoints, seed, scaling);
-    caches.iter_mut().for_each(|caches| caches.start_writers(&endpoints));
+    caches.iter_mut().for_each(|caches| caches.start(&endpoints));
     let events = Vec::from_iter(FOR_ALL.iter().chain(FOR_EPHEMERAL.iter().filter(|_| ephemeral)));
     let mut history = Vec::new();
     for nth in 0..EVENTS + usize::from(ephemeral) {

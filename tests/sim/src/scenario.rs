@@ -96,7 +96,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     let scaling = Scaling::of(seed, options.hosts);
     wait(RECOVERY_TIMEOUT, || scaling.configure(&client))?;
     let groups = Groups::start(&endpoints, &slots, seed, scaling)?;
-    caches.iter_mut().for_each(|caches| caches.start_writers(&endpoints));
+    caches.iter_mut().for_each(|caches| caches.start(&endpoints));
     let batches = Batches::start(&endpoints, seed);
     let retries = Retries::start(&endpoints);
     let mut coordination = Coordination::start(&endpoints, &slots, seed);

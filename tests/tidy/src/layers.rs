@@ -25,7 +25,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         CORE,
         Some("node"),
         &[
-            "storage local_read_metrics",
+            "storage lease_marker local_read_metrics",
             "host",
             "outbox poll_rate pinned_views offline quotas sampler compaction",
             "context",

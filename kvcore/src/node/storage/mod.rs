@@ -2,7 +2,6 @@
 //!
 //! - `directory` defines the layout and locks the directory.
 //! - `identity` stores the node's id and membership.
-//! - `lease_marker` records that caches may hold leases.
 //! - `options` derives the options of the log and the engine.
 //! - `owner` prepares the directory for a process that runs as root.
 //! - `sharing` chooses which of several processes runs the node.
@@ -16,7 +15,6 @@ pub(super) mod drain_file;
 pub(super) mod identity;
 #[cfg(feature = "rocksdb")]
 pub(super) mod inspect;
-pub(super) mod lease_marker;
 pub(super) mod network;
 mod options;
 pub(super) mod owner;

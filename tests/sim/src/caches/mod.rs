@@ -65,7 +65,7 @@ struct History {
 /// The running workload.
 pub struct Caches {
     history: Arc<History>,
-    writers: Vec<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Caches {
@@ -85,15 +85,21 @@ impl Caches {
             violation: OnceLock::new(),
         });
         *CURRENT.lock().unwrap() = Some(history.clone());
-        Caches { history, writers: Vec::new() }
+        Caches { history, threads: Vec::new() }
     }
 
-    /// Starts a writer for each partition, one of transactions, and one of keys with a TTL.
-    pub fn start_writers(&mut self, endpoints: &[String]) {
-        for nth in 0..ROOTS + 2 {
+    /// Starts a writer for each partition, one of transactions, one of keys with a TTL, and a reader that is no member
+    /// and has a cache, like a worker of a shared store.
+    pub fn start(&mut self, endpoints: &[String]) {
+        for nth in 0..ROOTS + 3 {
             let (history, endpoints) = (self.history.clone(), endpoints.join(","));
-            self.writers.push(thread::spawn(move || {
+            self.threads.push(thread::spawn(move || {
                 let (client, mut random) = (connect(&endpoints), history.random(nth));
+                if nth == ROOTS + 2 {
+                    #[cfg(feature = "machine")]
+                    let client = client.with_read_cache();
+                    return history.read(&client);
+                }
                 while history.pause(&mut random, 12) {
                     match nth {
                         0..ROOTS if random.random() => {
@@ -116,7 +122,7 @@ impl Caches {
     /// Stops the workload, and returns its first violation.
     pub fn join(self, counts: &mut BTreeMap<String, u64>) -> Result<(), String> {
         self.stop();
-        self.writers.into_iter().for_each(|writer| writer.join().unwrap());
+        self.threads.into_iter().for_each(|thread| thread.join().unwrap());
         let immediate: u64 = self.history.immediate.iter().map(|count| count.load(SeqCst)).sum();
         *counts.entry("(reads without a message)".into()).or_default() += immediate;
         self.history.violation.get().cloned().map_or(Ok(()), Err)
@@ -125,26 +131,9 @@ impl Caches {
 
 /// Starts the reader of a node that has started. Call it on the node's host.
 pub fn read_in(node: &Node) {
-    let (Some(history), Ok(client)) = (CURRENT.lock().unwrap().clone(), node.client()) else {
-        return;
-    };
-    let host = machine::current_host();
-    machine::spawn_on(host, move || {
-        let mut random = history.random(8 + host);
-        while history.pause(&mut random, 1) {
-            let focus = Some(history.focus.load(SeqCst)).filter(|root| *root < ROOTS);
-            let registers =
-                &history.registers[focus.unwrap_or_else(|| random.random_range(0..ROOTS))];
-            let result = match random.random_range(0..8) {
-                0 => history.get_pair(&client, PAIR.map(|nth| &registers[nth])),
-                1 if focus.is_none() => history.get_expiring(&client),
-                nth => history.get(&client, registers.get(nth - 1).unwrap_or(&registers[SHARED])),
-            };
-            if result.is_err_and(|error| error.kind() == Kind::Closed) {
-                return;
-            }
-        }
-    });
+    if let (Some(history), Ok(client)) = (CURRENT.lock().unwrap().clone(), node.client()) {
+        machine::spawn_on(machine::current_host(), move || history.read(&client));
+    }
 }
 
 fn options() -> CallOptions {
@@ -172,6 +161,22 @@ impl History {
             sleep_if_idle();
         }
         !self.stopped.load(SeqCst)
+    }
+
+    fn read(&self, client: &Client) {
+        let mut random = self.random(8 + machine::current_host());
+        while self.pause(&mut random, 1) {
+            let focus = Some(self.focus.load(SeqCst)).filter(|root| *root < ROOTS);
+            let registers = &self.registers[focus.unwrap_or_else(|| random.random_range(0..ROOTS))];
+            let result = match random.random_range(0..8) {
+                0 => self.get_pair(client, PAIR.map(|nth| &registers[nth])),
+                1 if focus.is_none() => self.get_expiring(client),
+                nth => self.get(client, registers.get(nth - 1).unwrap_or(&registers[SHARED])),
+            };
+            if result.is_err_and(|error| error.kind() == Kind::Closed) {
+                return;
+            }
+        }
     }
 
     fn fail(&self, what: &str, key: &Bytes) {

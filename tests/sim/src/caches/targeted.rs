@@ -18,6 +18,8 @@ use crate::scenario::{RECOVERY_TIMEOUT, cluster_healthy, wait, wait_until};
 
 /// All have `local_reads`, and one of them has no replica of a partition.
 const HOSTS: [HostId; 4] = [1, 2, 3, 5];
+/// That of all thin clients.
+const WORKER: HostId = 0;
 /// Longer than a lease.
 const OUTAGE: Duration = Duration::from_millis(1000);
 
@@ -56,7 +58,7 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     }
     let endpoints = HOSTS.map(address);
     let (admin, history) = (connect(&endpoints.join(",")), caches.history.clone());
-    caches.start_writers(&endpoints);
+    caches.start(&endpoints);
     let random = SmallRng::seed_from_u64(seed.rotate_left(24));
     let mut cluster = Cluster { slots, admin, history: &history, random };
     // The last one changes the cluster permanently.
@@ -96,7 +98,10 @@ impl Cluster<'_> {
         let (replicas, others): (Vec<_>, Vec<_>) =
             (0..HOSTS.len()).partition(|nth| placed.nodes.contains(&self.id(*nth).to_string()));
         let holder = *others.choose(&mut self.random).ok_or("every node has a replica")?;
-        let (host, partition) = (HOSTS[holder], PartitionId(root as u16));
+        // A restarted node would wait for a member that is cut off.
+        let is_worker = matches!(event, Event::SoleVoterRestart);
+        let (host, partition) =
+            (if is_worker { WORKER } else { HOSTS[holder] }, PartitionId(root as u16));
         self.history.focus.store(root, SeqCst);
         let hits = || self.history.immediate[host].load(SeqCst);
         let before = hits();
@@ -136,12 +141,13 @@ impl Cluster<'_> {
             }
             Event::SoleVoterRestart => {
                 let voter = replicas[0];
-                machine::link(HOSTS[voter], host, Link::cut());
+                set_links(host, Link::cut);
                 self.slots[voter].kill();
                 self.slots[voter].start(&[]);
+                let client = self.slots[holder].node().unwrap().client().map_err(failed)?;
                 for _ in 0..20 {
                     thread::sleep(OUTAGE / 50);
-                    self.history.put(&self.admin, &self.history.registers[root][SHARED]);
+                    self.history.put(&client, &self.history.registers[root][SHARED]);
                 }
             }
         }
