@@ -141,6 +141,9 @@ bench-memory: build ### measure how much a process grows with an embedded node, 
 bench-local-reads: $(BINARY) ### compare three embedded nodes with and without local_reads, and etcd (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --local-reads --keys 10000 --seconds 2 --warm-up 0.5 --runs 3
 
+bench-service: build .venv/.plots ### run the README's configuration as six instances of four workers, beside etcd (ETCD_BIN or PATH) and Valkey (4 minutes)
+	$(ON_DISK) .venv/bin/python tests/bench/service.py
+
 bench-django: build ### compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
 	$(ON_DISK) .venv/bin/python tests/bench/django_caches.py
 
