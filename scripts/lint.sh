@@ -46,7 +46,11 @@ run_mypy() { .venv/bin/mypy --config-file python/pyproject.toml --follow-imports
 run_shellcheck() { shellcheck --external-sources "$@"; }
 run_clang_tidy_c() { clang-tidy --quiet "$@" -- -x c -std=c11 -Iinclude; }
 
-run_clang_tidy_rocksdb() { clang-tidy --quiet "$@" -- -std=c++20 -DNDEBUG -isystem "$(scripts/rocksdb.sh)/include"; }
+# The analyzer takes the `unique_ptr` in each returned RocksDB status for a leak.
+run_clang_tidy_rocksdb() {
+    clang-tidy --quiet --checks=-clang-analyzer-cplusplus.NewDeleteLeaks "$@" -- \
+        -std=c++20 -DNDEBUG -isystem "$(scripts/rocksdb.sh)/include"
+}
 
 # This takes minutes, so a pass is cached until the tool, its settings or any C or C++ file changes.
 run_clang_tidy_cpp() {
