@@ -30,7 +30,7 @@ private fun java(key: ByteArray, value: ByteArray): Map<String, Long> = DistkvNo
     val (db, lease) = node.client() to io.distkv.java.ReadOptions().consistency(Consistency.LEASE)
     mapOf(
         "put" to cpu { db.put(key, value) },
-        "transaction" to cpu { db.transact { tx -> tx.get(key).also { tx.put(key, value) } } },
+        "transaction" to cpu { db.transact({ tx -> tx.get(key).also { tx.put(key, value) } }) },
         "get lease" to measure(40) { db.get(key, lease) },
         "get linearizable" to measure(12) { db.get(key) },
     )
