@@ -15,6 +15,7 @@
 #include <sys/mman.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -122,6 +123,24 @@ ssize_t pread(int descriptor, void *bytes, size_t length, off_t offset) {
 }
 
 ssize_t pread64(int, void *, size_t, off_t) __attribute__((alias("pread")));
+
+STAND_BEFORE(syscall);
+
+/* While there are rules, the page cache seems empty to a read that must not wait, so that it is repeated with pread. */
+long syscall(long number, ...) {
+    long at[6];
+    va_list arguments;
+    va_start(arguments, number);
+    for (int i = 0; i < 6; i++) {
+        at[i] = va_arg(arguments, long);
+    }
+    va_end(arguments);
+    if (number == SYS_preadv2 && (at[5] & RWF_NOWAIT) != 0 && rules_any() && store_file((int)at[0]) != NULL) {
+        errno = EAGAIN;
+        return -1;
+    }
+    return REAL(syscall)(number, at[0], at[1], at[2], at[3], at[4], at[5]);
+}
 
 /* Writes at an offset. */
 
