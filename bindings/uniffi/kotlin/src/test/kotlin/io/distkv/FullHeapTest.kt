@@ -132,7 +132,8 @@ class FullHeapTest {
             // An interrupt ends it in the same way as an error.
             val first = cleaner()!!.apply { interrupt() }
             first.join()
-            while (cleaner() == null) db.put("key", "value")
+            // JNA starts it at an allocation, which a delete makes and a put does not.
+            while (cleaner() == null) db.delete("key")
             assertNotSame(first, cleaner())
         }
     }
