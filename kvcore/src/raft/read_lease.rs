@@ -26,7 +26,7 @@ struct State {
     until: Duration,
     elapsed_us: u64,
     revocations: u64,
-    /// The latest term. It starts the indexes anew, because its leader may have a shorter log.
+    /// The latest term. A new term resets the indexes, because its leader may have a shorter log.
     term: u64,
     /// The index of the grant, and of the last entry that was acknowledged.
     granted: u64,
