@@ -114,13 +114,7 @@ impl Cluster<'_> {
                 thread::sleep(2 * OUTAGE);
             }
             Event::Ttl => self.check_ttl(root, holder).map_err(failed)?,
-            Event::Declaration => {
-                self.admin
-                    .colocate("cached/".into(), 1, CallOptions::default())
-                    .wait()
-                    .map_err(failed)?;
-                self.history.put(&self.admin, &self.history.registers[root][GROUPED]);
-            }
+            Event::Declaration => self.check_declaration(root, holder).map_err(failed)?,
             Event::Pause => machine::pause(host),
             Event::Kill => self.slots[holder].kill(),
             Event::Isolation => {
@@ -163,6 +157,26 @@ impl Cluster<'_> {
 
     fn id(&self, nth: usize) -> NodeId {
         self.slots[nth].node().unwrap().id()
+    }
+
+    /// A declaration moves an absent key to another partition, where it is then written. A worker that has cached
+    /// its absence is cut off, because any reply would tell it of the new rule.
+    fn check_declaration(&self, root: usize, writer: usize) -> kvcore::api::Result<()> {
+        let worker = connect(&HOSTS.map(address).join(","));
+        #[cfg(feature = "machine")]
+        let worker = worker.with_read_cache();
+        let client = self.slots[writer].node().unwrap().client()?;
+        let register = &self.history.registers[root][GROUPED];
+        // The first read only obtains the lease.
+        for _ in 0..3 {
+            drop(self.history.get(&worker, register));
+            thread::sleep(OUTAGE / 50);
+        }
+        client.colocate("cached/".into(), 1, CallOptions::default()).wait()?;
+        set_links(WORKER, Link::cut);
+        self.history.put(&client, register);
+        drop(self.history.get(&worker, register));
+        Ok(())
     }
 
     /// Without faults, a cached key is absent as soon as a TTL that it gets later has ended.
