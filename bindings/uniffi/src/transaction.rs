@@ -63,7 +63,7 @@ pub struct KeyValue {
 
 /// One attempt of a transaction. The host language runs the retry loop.
 #[derive(uniffi::Object)]
-pub struct TransactionHandle(Transaction);
+pub struct TransactionHandle(pub(crate) Transaction);
 
 impl TransactionHandle {
     pub(crate) fn new(attempt: Transaction) -> Arc<TransactionHandle> {
@@ -71,7 +71,10 @@ impl TransactionHandle {
     }
 
     /// Converts an argument of a write. If that fails, the other writes must not commit either.
-    fn convert_or_fail<T>(&self, argument: impl TryInto<T, Error = api::Error>) -> api::Result<T> {
+    pub(crate) fn convert_or_fail<T>(
+        &self,
+        argument: impl TryInto<T, Error = api::Error>,
+    ) -> api::Result<T> {
         argument
             .try_into()
             .inspect_err(|error| self.0.fail(api::Error::new(error.kind(), error.to_string())))

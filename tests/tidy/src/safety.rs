@@ -8,7 +8,7 @@ const UNSAFE: &[&str] = &[
     "bindings/c/src/process.rs",
     "bindings/c/src/handles.rs",
     "bindings/c/src/bytes.rs",
-    "bindings/uniffi/src/direct.rs",
+    "bindings/uniffi/src/direct/",
     "examples/standalone/src/child.rs",
     "examples/standalone/src/malloc.rs",
     "kvcore/src/api/process/exit.rs",

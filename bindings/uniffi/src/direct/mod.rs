@@ -1,4 +1,4 @@
-//! A fast path for `get` and `put` that bypasses uniffi.
+//! A fast path for `get`, `put` and transactions that bypasses uniffi.
 //!
 //! uniffi passes structs, which cost microseconds each on the JVM, and polls a future, which Swift and Kotlin resume on
 //! another thread even if the result is ready at once. These C functions pass only numbers and arrays:
@@ -13,10 +13,14 @@
 //! `Direct.kt` and `direct.h` declare these functions by hand, so both packages check [`VERSION`] before the first call.
 #![allow(unsafe_code, reason = "dereferences pointers from the host language")]
 
+mod transaction;
+
 use std::sync::OnceLock;
 use std::{ptr, slice};
 
-use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision};
+use kvcore::api::{
+    Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision, Transaction,
+};
 
 use crate::call::guard;
 use crate::client::ClientHandle;
@@ -44,6 +48,13 @@ pub struct Call {
 enum Operation {
     Get(Op<Option<Entry>>),
     Put(Op<Revision>),
+    Read(Op<Option<Bytes>>),
+    Attempt(Op<Option<Transaction>>),
+}
+
+/// Turns a failure or panic at the start of an operation into its result.
+fn start<T: Send + 'static>(work: impl FnOnce() -> Result<Op<T>>) -> Op<T> {
+    guard(work).unwrap_or_else(|error| Op::ready(Err(error)))
 }
 
 /// The result of a call. All fields have the same size, so the JVM can read them as an array.
@@ -72,6 +83,31 @@ pub struct PutOptions {
     lease: i64,
 }
 
+impl PutOptions {
+    fn is_set(&self, bit: u32) -> bool {
+        self.flags >> bit & 1 == 1
+    }
+
+    fn call(&self) -> Result<CallOptions> {
+        let options = options::CallOptions {
+            timeout_ms: self.is_set(0).then_some(self.timeout_ms),
+            consistency: None,
+            prefer: None,
+            if_revision: self.is_set(1).then_some(self.if_revision),
+            if_absent: self.is_set(4),
+        };
+        options.options()
+    }
+
+    fn expiry(&self) -> Expiry {
+        Expiry {
+            ttl_ms: self.is_set(2).then_some(self.ttl_ms),
+            lease: self.is_set(3).then_some(self.lease),
+            keep_ttl: self.is_set(5),
+        }
+    }
+}
+
 impl Call {
     /// Hands a call to the host, with its result if that is ready at once.
     ///
@@ -86,12 +122,17 @@ impl Call {
 
     fn take_result(&self) -> Answer {
         let found = |entry: Entry| (entry.revision, entry.consistency.number().into(), entry.value);
+        let number = |number: u64| (number, 0, Bytes::new());
         let result = match &self.op {
             Operation::Get(op) => {
                 op.take().map(|it| it.map(|it| it.map(found).unwrap_or_default()))
             }
-            Operation::Put(op) => {
-                op.take().map(|it| it.map(|revision| (revision, 0, Bytes::new())))
+            Operation::Put(op) => op.take().map(|it| it.map(number)),
+            Operation::Read(op) => {
+                op.take().map(|it| it.map(|it| it.map_or(number(0), |value| (1, 0, value))))
+            }
+            Operation::Attempt(op) => {
+                op.take().map(|it| it.map(|it| number(it.map_or(0, transaction::into_handle))))
             }
         };
         let (code, revision, consistency, bytes) = match result {
@@ -99,7 +140,9 @@ impl Call {
                 let bytes = ptr::null();
                 return Answer { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
             }
-            Some(Ok((revision, consistency, value))) => (0, to_i64(revision), consistency, value),
+            Some(Ok((revision, consistency, value))) => {
+                (0, revision.cast_signed(), consistency, value)
+            }
             Some(Err(error)) => {
                 let failure = Failure::from(error);
                 (failure.code.into(), failure.revision.unwrap_or(-1), 0, failure.detail.into())
@@ -114,6 +157,8 @@ impl Call {
         match &self.op {
             Operation::Get(op) => op.cancel(),
             Operation::Put(op) => op.cancel(),
+            Operation::Read(op) => op.cancel(),
+            Operation::Attempt(op) => op.cancel(),
         }
     }
 }
@@ -155,9 +200,8 @@ pub unsafe extern "C" fn distkv_direct_get(
         };
         Ok(client.get(key, options))
     };
-    let op = guard(get).unwrap_or_else(|error| Op::ready(Err(error)));
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Get(op), answer) }
+    unsafe { Call::begin(Operation::Get(start(get)), answer) }
 }
 
 /// As [`distkv_direct_get`], for a put without a fence.
@@ -184,28 +228,17 @@ pub unsafe extern "C" fn distkv_direct_put(
                 copy("value", value, value_length)?,
             )
         };
-        let is_set = |bit: u32| given.flags >> bit & 1 == 1;
-        let options = options::CallOptions {
-            timeout_ms: is_set(0).then_some(given.timeout_ms),
-            consistency: None,
-            prefer: None,
-            if_revision: is_set(1).then_some(given.if_revision),
-            if_absent: is_set(4),
-        };
-        let (ttl_ms, lease) = (is_set(2).then_some(given.ttl_ms), is_set(3).then_some(given.lease));
-        let expiry = Expiry { ttl_ms, lease, keep_ttl: is_set(5) }.try_into()?;
-        Ok(client.put_with(key, value, expiry, None, options.options()?))
+        Ok(client.put_with(key, value, given.expiry().try_into()?, None, given.call()?))
     };
-    let op = guard(put).unwrap_or_else(|error| Op::ready(Err(error)));
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Put(op), answer) }
+    unsafe { Call::begin(Operation::Put(start(put)), answer) }
 }
 
 /// Calls `callback` once with `context`: immediately if the result is ready, otherwise later on a library thread. The
 /// signature is that of uniffi's callbacks.
 ///
 /// # Safety
-/// `call` was returned by [`distkv_direct_get`] or [`distkv_direct_put`], and has not been freed.
+/// `call` was returned by a function of this module, and has not been freed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_wait(
     call: *const Call,
@@ -217,6 +250,8 @@ pub unsafe extern "C" fn distkv_direct_wait(
     match unsafe { &(*call).op } {
         Operation::Get(op) => op.on_ready(ready),
         Operation::Put(op) => op.on_ready(ready),
+        Operation::Read(op) => op.on_ready(ready),
+        Operation::Attempt(op) => op.on_ready(ready),
     }
 }
 

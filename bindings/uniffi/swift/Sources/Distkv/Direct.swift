@@ -3,7 +3,7 @@ internal import DistkvFFI
 import Foundation
 
 extension Client {
-    /// Reads a key past the generated code, which takes several times as long. `bindings/uniffi/src/direct.rs` says what each
+    /// Reads a key past the generated code, which takes several times as long. `bindings/uniffi/src/direct/` says what each
     /// function does.
     func read(_ key: Data, _ consistency: Consistency, _ prefer: Prefer, _ timeout: Duration) async throws -> Entry? {
         var answer = distkv_direct_result()

@@ -1,4 +1,4 @@
-// What bindings/uniffi/src/direct.rs exports; it says what each function does.
+// What bindings/uniffi/src/direct/ exports; it says what each function does.
 #pragma once
 
 #include <stdint.h>

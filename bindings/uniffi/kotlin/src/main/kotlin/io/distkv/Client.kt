@@ -281,7 +281,7 @@ public class Client internal constructor(
      * @param body runs again after a conflict, so it should have no side effects outside the transaction.
      */
     public suspend fun <T> transact(timeout: Duration? = null, body: suspend (Transaction) -> T): T =
-        runAttempts(native { handle.beginTransaction(changing(timeout)) }, body)
+        runAttempts(direct.begin(changing(timeout)), body)
 
     /**
      * Applies all [writes] atomically, across partitions, if all [checks] hold. Returns one result per write.

@@ -5,19 +5,21 @@ import com.sun.jna.Pointer
 import io.distkv.ffi.CallOptions
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.Expiry
+import io.distkv.ffi.TransactionHandle
 import io.distkv.ffi.UniffiRustFutureContinuationCallback
+import io.distkv.ffi.UniffiWithHandle
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import java.lang.ref.Reference
 
 /**
- * Gets and puts past the generated code, whose every call costs the JVM microseconds. `bindings/uniffi/src/direct.rs` says what
- * each function does; an answer is five numbers.
+ * Gets, puts and transactions past the generated code, whose every call costs the JVM microseconds.
+ * `bindings/uniffi/src/direct/` says what each function does; an answer is five numbers.
  */
 internal class Direct(private val client: ClientHandle) {
     private val address = client.address()
 
-    suspend fun get(key: ByteArray, timeoutMs: Long, consistency: Consistency, prefer: Prefer): Entry? = call({ answer ->
+    suspend fun get(key: ByteArray, timeoutMs: Long, consistency: Consistency, prefer: Prefer): Entry? = call(client, { answer ->
         Functions.distkv_direct_get(
             address, key, key.size.toLong(), timeoutMs, consistency.ordinal.toLong(), prefer.ordinal.toLong(), answer,
         )
@@ -28,41 +30,39 @@ internal class Direct(private val client: ClientHandle) {
     suspend fun put(key: ByteArray, value: ByteArray, expiry: Expiry, fence: FenceRef?, options: CallOptions): Long {
         val nativeFence = fenceArgument(fence)
         if (nativeFence != null) return unlessCancelled { client.putWith(key, value, expiry, nativeFence, options) }
-        val numbers = LongArray(5)
-        fun set(bit: Int, number: Long?) {
-            numbers[bit + 1] = number ?: return
-            numbers[0] += 1L shl bit
-        }
-        set(0, options.timeoutMs)
-        set(1, options.ifRevision)
-        set(2, expiry.ttlMs)
-        set(3, expiry.lease)
-        if (options.ifAbsent) numbers[0] += 1L shl 4
-        if (expiry.keepTtl) numbers[0] += 1L shl 5
-        return call({ answer ->
+        val numbers = numbers(options, expiry)
+        return call(client, { answer ->
             Functions.distkv_direct_put(address, key, key.size.toLong(), value, value.size.toLong(), numbers, answer)
         }) { answer -> answer[1] }
     }
 
-    private suspend inline fun <T> call(start: (LongArray) -> Long, result: (LongArray) -> T): T {
-        currentCoroutineContext().ensureActive()
-        val answer = LongArray(5)
-        val call = start(answer)
-        // Until here the address had to hold.
-        Reference.reachabilityFence(client)
-        try {
-            if (answer[0] == UNDER_WAY) {
-                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(call, callback, data) } }
-                Functions.distkv_direct_answer(call, answer)
+    fun begin(options: CallOptions): Attempt =
+        call(client, { answer -> Functions.distkv_direct_begin(address, numbers(options, null), answer) }, {}) { Attempt(it[1]) }
+
+    /** One attempt of a transaction. Its other calls go through [handle]. */
+    class Attempt(private val address: Long) {
+        val handle = TransactionHandle(UniffiWithHandle, address)
+
+        suspend fun get(key: ByteArray): ByteArray? =
+            call(handle, { answer -> Functions.distkv_direct_read(address, key, key.size.toLong(), answer) }) { answer ->
+                if (answer[1] == 0L) null else bytes(answer)
             }
-            if (answer[0] == 0L) return result(answer)
-            throw DistkvException.of(answer[0].toInt(), bytes(answer).decodeToString(), answer[1].takeIf { it >= 0 })
-        } finally {
-            Functions.distkv_direct_end(call)
+
+        fun put(key: ByteArray, value: ByteArray, expiry: Expiry?): Unit = call(handle, { answer ->
+            Functions.distkv_direct_write(address, key, key.size.toLong(), value, value.size.toLong(), numbers(null, expiry), answer)
+        }, {}) {}
+
+        /** Commits or aborts. Returns the next attempt after a conflict. */
+        suspend fun finish(commit: Boolean): Attempt? =
+            call(handle, { answer -> Functions.distkv_direct_finish(address, if (commit) 1 else 0, answer) }) { answer ->
+                if (answer[1] == 0L) null else Attempt(answer[1])
+            }
+
+        fun discard() {
+            Functions.distkv_direct_discard(address)
+            Reference.reachabilityFence(handle)
         }
     }
-
-    private fun bytes(answer: LongArray): ByteArray = Pointer(answer[3]).getByteArray(0, answer[4].toInt())
 
     private object Functions {
         init {
@@ -91,6 +91,24 @@ internal class Direct(private val client: ClientHandle) {
             answer: LongArray,
         ): Long
 
+        external fun distkv_direct_begin(client: Long, options: LongArray, answer: LongArray): Long
+
+        external fun distkv_direct_read(attempt: Long, key: ByteArray, length: Long, answer: LongArray): Long
+
+        external fun distkv_direct_write(
+            attempt: Long,
+            key: ByteArray,
+            keyLength: Long,
+            value: ByteArray,
+            valueLength: Long,
+            options: LongArray,
+            answer: LongArray,
+        ): Long
+
+        external fun distkv_direct_finish(attempt: Long, commit: Long, answer: LongArray): Long
+
+        external fun distkv_direct_discard(attempt: Long)
+
         external fun distkv_direct_wait(call: Long, callback: UniffiRustFutureContinuationCallback, context: Long)
 
         external fun distkv_direct_answer(call: Long, answer: LongArray)
@@ -106,5 +124,46 @@ internal class Direct(private val client: ClientHandle) {
 
         /** The version of those that the library has. */
         fun version(): Long = Functions.distkv_direct_version()
+
+        private fun numbers(options: CallOptions?, expiry: Expiry?): LongArray {
+            val numbers = LongArray(5)
+            fun set(bit: Int, number: Long?) {
+                numbers[bit + 1] = number ?: return
+                numbers[0] += 1L shl bit
+            }
+            set(0, options?.timeoutMs)
+            set(1, options?.ifRevision)
+            set(2, expiry?.ttlMs)
+            set(3, expiry?.lease)
+            if (options?.ifAbsent == true) numbers[0] += 1L shl 4
+            if (expiry?.keepTtl == true) numbers[0] += 1L shl 5
+            return numbers
+        }
+
+        private suspend inline fun <T> call(owner: Any, start: (LongArray) -> Long, result: (LongArray) -> T): T {
+            currentCoroutineContext().ensureActive()
+            return call(owner, start, { call ->
+                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(call, callback, data) } }
+            }, result)
+        }
+
+        /** [owner] keeps the address valid that [start] passes. [wait] is called only if the result is not ready at once. */
+        private inline fun <T> call(owner: Any, start: (LongArray) -> Long, wait: (Long) -> Unit, result: (LongArray) -> T): T {
+            val answer = LongArray(5)
+            val call = start(answer)
+            Reference.reachabilityFence(owner)
+            try {
+                if (answer[0] == UNDER_WAY) {
+                    wait(call)
+                    Functions.distkv_direct_answer(call, answer)
+                }
+                if (answer[0] == 0L) return result(answer)
+                throw DistkvException.of(answer[0].toInt(), bytes(answer).decodeToString(), answer[1].takeIf { it >= 0 })
+            } finally {
+                Functions.distkv_direct_end(call)
+            }
+        }
+
+        private fun bytes(answer: LongArray): ByteArray = Pointer(answer[3]).getByteArray(0, answer[4].toInt())
     }
 }

@@ -1,7 +1,6 @@
 package io.distkv
 
 import io.distkv.ffi.ScanOptions
-import io.distkv.ffi.TransactionHandle
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import kotlin.time.Duration
@@ -11,9 +10,11 @@ import kotlin.time.Duration
  *
  * Coroutines may share it. Once the attempt has ended, calls throw [DistkvException.Closed]. Text is encoded as UTF-8.
  */
-public class Transaction internal constructor(internal val handle: TransactionHandle) {
+public class Transaction internal constructor(internal val attempt: Direct.Attempt) {
+    private val handle get() = attempt.handle
+
     /** The value of a key; `null` if it is absent. */
-    public suspend fun get(key: ByteArray): ByteArray? = awaited { handle.get(key) }
+    public suspend fun get(key: ByteArray): ByteArray? = attempt.get(key)
 
     /** The same for text. */
     public suspend fun get(key: String): ByteArray? = get(key.utf8())
@@ -57,7 +58,7 @@ public class Transaction internal constructor(internal val handle: TransactionHa
     ): List<Pair<ByteArray, ByteArray>> = scan(null, start?.utf8(), end?.utf8(), reverse, limit, keysOnly)
 
     /** Buffers a put until the commit. */
-    public fun put(key: ByteArray, value: ByteArray): Unit = native { handle.put(key, value) }
+    public fun put(key: ByteArray, value: ByteArray): Unit = attempt.put(key, value, null)
 
     /** The same for text. */
     public fun put(key: String, value: String): Unit = put(written(key), written(value))
@@ -70,7 +71,7 @@ public class Transaction internal constructor(internal val handle: TransactionHa
 
     /** Buffers a put of a key that expires after [ttl], or when [lease] ends. */
     public fun put(key: ByteArray, value: ByteArray, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
-        native { handle.putWith(key, value, expiry(ttl, lease)) }
+        attempt.put(key, value, expiry(ttl, lease))
 
     /** The same for text. */
     public fun put(key: String, value: String, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
@@ -86,7 +87,7 @@ public class Transaction internal constructor(internal val handle: TransactionHa
 
     /** Buffers a put, where [keepTtl] makes the key keep its TTL or lease. */
     public fun put(key: ByteArray, value: ByteArray, keepTtl: Boolean): Unit =
-        native { handle.putWith(key, value, expiry(null, null, keepTtl)) }
+        attempt.put(key, value, expiry(null, null, keepTtl))
 
     /** The same for text. */
     public fun put(key: String, value: String, keepTtl: Boolean): Unit = put(written(key), written(value), keepTtl)
@@ -142,14 +143,13 @@ public class Transaction internal constructor(internal val handle: TransactionHa
 }
 
 /** Runs [body] on [first] and on each following attempt, until one commits or fails after consistent reads. */
-internal suspend fun <T> runAttempts(first: TransactionHandle, body: suspend (Transaction) -> T): T {
+internal suspend fun <T> runAttempts(first: Direct.Attempt, body: suspend (Transaction) -> T): T {
     var next = first
     while (true) {
         val attempt = next
         try {
             val outcome = runCatching { body(Transaction(attempt)) }
-            next = unlessCancelled { if (outcome.isSuccess) attempt.commit() else attempt.abort() }
-                ?: return outcome.getOrThrow()
+            next = attempt.finish(outcome.isSuccess) ?: return outcome.getOrThrow()
         } finally {
             // The garbage collector frees the handle. Destroying it here would make later calls on the Transaction throw
             // IllegalStateException instead of Closed.

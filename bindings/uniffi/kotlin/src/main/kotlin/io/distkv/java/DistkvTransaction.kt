@@ -3,7 +3,6 @@ package io.distkv.java
 import io.distkv.Fence
 import io.distkv.Transaction
 import io.distkv.expiry
-import io.distkv.native
 import io.distkv.utf8
 import java.time.Duration
 import java.util.AbstractMap.SimpleImmutableEntry
@@ -21,7 +20,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     /** Buffers a put until the commit. */
     @JvmOverloads
     public fun put(key: ByteArray, value: ByteArray, options: ExpiryOptions = ExpiryOptions()): Unit = with(options.values) {
-        native { transaction.handle.putWith(key, value, expiry(ttl, lease, keepTtl)) }
+        transaction.attempt.put(key, value, expiry(ttl, lease, keepTtl))
     }
 
     /** The same for text. */
