@@ -148,7 +148,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A quota of {{ $labels.job }} keeps refusing requests"
-          description: Run `distkv quota list`, then reduce the use or raise the quota.
+          description: Run `distkv top` to see the user or prefix, then reduce the use or raise the quota.
 
       - alert: DistkvClockSkew
         expr: max by (job) (distkv_clock_skew_seconds) > 5

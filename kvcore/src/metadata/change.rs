@@ -330,6 +330,17 @@ pub enum Change {
         /// Its value; `None` clears it.
         value: Option<Vec<u8>>,
     },
+    /// Sets a size quota that evicts. Needs level 18.
+    EvictingQuota {
+        /// The prefix.
+        prefix: Vec<u8>,
+        /// Bytes of keys and values.
+        bytes: u64,
+        /// Longer prefixes to exempt, besides those that the quota has already.
+        keep: Vec<Vec<u8>>,
+        /// Whether it may replace a quota that refuses writes.
+        replace: bool,
+    },
 }
 
 /// The result of a [`Change`].

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::change::{Change, Decision};
 use super::policy::Policy;
-use super::records::Scale;
+use super::records::{Quotas, Scale};
 use super::state::State;
 use crate::types::{Error, Kind, Result, level};
 
@@ -57,8 +57,10 @@ impl State {
         let with_quotas = (with_key_groups, &*self.quotas, self.last_backup_ms);
         let with_deploys = (with_quotas, &self.ephemeral, &self.backup);
         let with_auto = (with_deploys, self.scale.auto_partitions);
+        let with_attributes = ((with_auto, &self.machines), &self.attributes);
         match self.level {
-            level::ATTRIBUTES.. => encode(&((with_auto, &self.machines), &self.attributes), header),
+            level::EVICTION.. => encode(&(with_attributes, &self.quotas.evicting), header),
+            level::ATTRIBUTES.. => encode(&with_attributes, header),
             level::MACHINES.. => encode(&(with_auto, &self.machines), header),
             level::AUTO_PLACEMENT.. => encode(&with_auto, header),
             level::DEPLOYS.. => encode(&with_deploys, header),
@@ -82,7 +84,13 @@ impl State {
         // The oldest format lacks `State::bound`; the trailing 0 supplies an empty map.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
+                let mut evicting = BTreeMap::new();
                 let (((all, auto_partitions), machines), attributes) = match level {
+                    level::EVICTION.. => {
+                        let rest;
+                        (rest, evicting) = parse(bytes, &[])?;
+                        rest
+                    }
                     level::ATTRIBUTES.. => parse(bytes, &[])?,
                     level::MACHINES.. => (parse(bytes, &[])?, BTreeMap::new()),
                     level::AUTO_PLACEMENT.. => {
@@ -94,7 +102,7 @@ impl State {
                     all;
                 let mut scale: Scale = scale;
                 scale.auto_partitions = auto_partitions;
-                let quotas = std::sync::Arc::new(quotas);
+                let quotas = std::sync::Arc::new(Quotas { evicting, ..quotas });
                 let state = State {
                     key_groups,
                     quotas,

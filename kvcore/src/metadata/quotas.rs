@@ -12,6 +12,9 @@ use crate::types::{Error, Kind, Result, level};
 const MAX_USERS: usize = 256;
 const MAX_PREFIXES: usize = 64;
 const PREFIX_BYTES: usize = 256;
+/// Any writer may set a quota that evicts, so those have a limit of their own.
+const MAX_EVICTING: usize = 64;
+const MAX_KEPT: usize = 16;
 
 impl State {
     pub(super) fn set_rate_quota(&mut self, user: String, per_second: Option<u32>) -> Decision {
@@ -27,12 +30,25 @@ impl State {
 
     pub(super) fn set_size_quota(&mut self, prefix: Vec<u8>, bytes: Option<u64>) -> Decision {
         self.change_quotas(|quotas| {
-            if prefix.len() > PREFIX_BYTES {
-                let message = "the prefix of a quota is too long; use a shorter one";
-                return Err(Error::new(Kind::TooLarge, message).with("limit", PREFIX_BYTES));
-            }
-            set(&mut quotas.sizes, prefix, bytes, MAX_PREFIXES)
+            check_length(&prefix)?;
+            let others = quotas.evicting.len() - usize::from(quotas.evicting.contains_key(&prefix));
+            set(&mut quotas.sizes, prefix.clone(), bytes, MAX_PREFIXES + others)?;
+            quotas.evicting.remove(&prefix);
+            Ok(())
         })
+    }
+
+    pub(super) fn set_evicting_quota(
+        &mut self,
+        prefix: Vec<u8>,
+        bytes: u64,
+        keep: Vec<Vec<u8>>,
+        replace: bool,
+    ) -> Decision {
+        if let Err(error) = level::require(self.level, level::EVICTION, "a quota that evicts") {
+            return refused(error.kind(), error.message());
+        }
+        self.change_quotas(|quotas| quotas.set_evicting(prefix, bytes, keep, replace))
     }
 
     /// Removes the quotas of users that no longer exist.
@@ -57,6 +73,61 @@ impl State {
         self.bump_epoch();
         Decision::Done
     }
+}
+
+impl Quotas {
+    /// Changes nothing if it fails.
+    pub(crate) fn set_evicting(
+        &mut self,
+        prefix: Vec<u8>,
+        bytes: u64,
+        keep: Vec<Vec<u8>>,
+        replace: bool,
+    ) -> Result<()> {
+        keep.iter().chain([&prefix]).try_for_each(|it| check_length(it))?;
+        if prefix.first().is_none_or(|byte| *byte == b'_') {
+            return Err(Error::invalid_argument(
+                "a quota that evicts needs a prefix that does not begin with `_`, as locks and jobs do",
+            ));
+        }
+        if keep.iter().any(|it| !it.starts_with(&prefix) || *it == prefix) {
+            return Err(Error::invalid_argument(
+                "a prefix to keep must begin with the quota's prefix, and be longer",
+            ));
+        }
+        let earlier = self.evicting.get(&prefix);
+        if earlier.is_none() && self.sizes.contains_key(&prefix) && !replace {
+            let message = "the prefix has a quota that refuses writes; remove it with `distkv quota size PREFIX off`";
+            return Err(Error::new(Kind::PermissionDenied, message));
+        }
+        if keep.len() > MAX_KEPT {
+            let message = "a quota has too many prefixes to keep; use fewer, shorter ones";
+            return Err(Error::new(Kind::TooLarge, message).with("limit", MAX_KEPT));
+        }
+        let mut kept = earlier.cloned().unwrap_or_default();
+        // The prefix of Django's sessions contains a version, which a site may raise with every deploy.
+        if !keep.iter().all(|it| kept.contains(it)) {
+            kept.retain(|it| !keep.contains(it));
+            kept.extend(keep);
+            kept.drain(..kept.len().saturating_sub(MAX_KEPT));
+        }
+        set(&mut self.evicting, prefix.clone(), Some(kept), MAX_EVICTING)?;
+        self.sizes.insert(prefix, bytes);
+        Ok(())
+    }
+
+    /// The size quotas that refuse writes.
+    pub(crate) fn refusing(&self) -> impl Iterator<Item = (&Vec<u8>, &u64)> {
+        self.sizes.iter().filter(|(prefix, _)| !self.evicting.contains_key(*prefix))
+    }
+}
+
+fn check_length(prefix: &[u8]) -> Result<()> {
+    if prefix.len() > PREFIX_BYTES {
+        let message = "the prefix of a quota is too long; use a shorter one";
+        return Err(Error::new(Kind::TooLarge, message).with("limit", PREFIX_BYTES));
+    }
+    Ok(())
 }
 
 fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>, limit: usize) -> Result<()> {
@@ -99,6 +170,40 @@ mod tests {
         assert_eq!((&stored.quotas, stored.last_backup_ms), (&state.quotas, Some(7)));
         state.change(access(AccessChange::RemoveUser { user: "ada".into() }));
         assert!(state.quotas.rates.is_empty());
+    }
+
+    #[test]
+    fn a_quota_that_evicts_is_stored_with_its_latest_exempt_prefixes() {
+        let mut state = State { level: level::EVICTION, ..State::default() };
+        let set = |state: &mut State, prefix: &str, keep: &[&str], replace| {
+            let keep = keep.iter().map(|it| it.as_bytes().into()).collect();
+            kind(state.set_evicting_quota(prefix.into(), 9, keep, replace))
+        };
+        for (prefix, keep) in
+            [("", "a"), ("_", "_a"), ("_locks/", "_locks/a"), ("a", "b"), ("a", "a")]
+        {
+            assert_eq!(set(&mut state, prefix, &[keep], true), Some(Kind::InvalidArgument));
+        }
+        state.set_size_quota(b"a".into(), Some(1));
+        assert_eq!(set(&mut state, "a", &[], false), Some(Kind::PermissionDenied));
+        assert_eq!(set(&mut state, "a", &["abc", "ad"], true), None);
+        assert_eq!(set(&mut state, "a", &["ab"], false), None);
+        let kept = ["abc", "ad", "ab"].map(Vec::from).into();
+        assert_eq!(state.quotas.evicting, [(b"a".to_vec(), kept)].into());
+        assert_eq!(State::decode(&state.encode().unwrap()).unwrap().quotas, state.quotas);
+        for version in 0..2 * MAX_KEPT {
+            assert_eq!(set(&mut state, "a", &["ad", &format!("a{version}")], false), None);
+        }
+        let kept = &state.quotas.evicting[b"a".as_slice()];
+        assert_eq!((kept.len(), kept.contains(&b"ad".into())), (MAX_KEPT, true));
+
+        let accepted = (0..100).filter(|n| set(&mut state, &n.to_string(), &[], false).is_none());
+        assert_eq!(accepted.count(), MAX_EVICTING - 1);
+        assert_eq!(kind(state.set_size_quota(b"b".into(), Some(1))), None);
+        assert_eq!(kind(state.set_size_quota(b"a".into(), Some(1))), None);
+        assert_eq!(state.quotas.refusing().count(), 2);
+        state.level -= 1;
+        assert_eq!(set(&mut state, "a", &[], true), Some(Kind::Unsupported));
     }
 
     #[test]

@@ -137,6 +137,9 @@ pub struct Quotas {
     pub rates: BTreeMap<String, u32>,
     /// Bytes of keys and values, by prefix.
     pub sizes: BTreeMap<Vec<u8>, u64>,
+    /// The size quotas that evict instead of refusing writes, each with its exempt prefixes, oldest first.
+    #[serde(skip)]
+    pub evicting: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
 }
 
 /// The latest attempt at a scheduled backup.

@@ -253,6 +253,9 @@ impl State {
             Change::AdvanceDeclaration { id, next } => self.advance_declaration(id, next),
             Change::RateQuota { user, per_second } => self.set_rate_quota(user, per_second),
             Change::SizeQuota { prefix, bytes } => self.set_size_quota(prefix, bytes),
+            Change::EvictingQuota { prefix, bytes, keep, replace } => {
+                self.set_evicting_quota(prefix, bytes, keep, replace)
+            }
             Change::BackupDone { created_ms } => self.record_backup(created_ms),
             Change::Join { member, replaces } => self.join(member, replaces, 0),
             Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -19,6 +20,15 @@ use crate::types::{Error, Kind, Layout, PartitionId, Result};
 const BURST: Duration = Duration::from_secs(1);
 /// How long the size in a partition counts after its last report. This covers a change of leaders.
 const REPORT_TTL: Duration = Duration::from_secs(30);
+/// How long a refusal is reported.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// What a quota limits.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Limited {
+    User(Arc<str>),
+    Prefix(Vec<u8>),
+}
 
 /// This node's view of quota usage.
 #[derive(Default)]
@@ -30,6 +40,10 @@ pub(super) struct QuotaUsage {
     parts: Mutex<BTreeMap<(u64, PartitionId), (u64, Instant)>>,
     /// The sizes in the whole cluster, by the hash of the prefix.
     sizes: RwLock<BTreeMap<u64, u64>>,
+    /// When each quota last refused a request.
+    refusals: Mutex<BTreeMap<Limited, Instant>>,
+    /// The keys that leaders here have evicted.
+    pub(super) evicted: AtomicU64,
 }
 
 impl QuotaUsage {
@@ -43,7 +57,7 @@ impl QuotaUsage {
         user: Option<&Arc<str>>,
         execute: &Execute,
     ) -> Result<()> {
-        for (prefix, limit) in &quotas.sizes {
+        for (prefix, limit) in quotas.refusing() {
             // Only a quota for locks refuses them, because a client that frees space may need one first.
             let (mut stores, for_locks) = (false, prefix.starts_with(LOCKS));
             each_effect(execute, &mut |key, effect| {
@@ -51,6 +65,8 @@ impl QuotaUsage {
                 stores |= adds && key.starts_with(prefix);
             });
             if stores && self.is_exceeded(prefix, *limit) {
+                self.record_refusal(Limited::Prefix(prefix.clone()));
+                // The cache adapters match "size quota".
                 let message = "the prefix has reached its size quota; delete keys, or raise it with `distkv quota size`";
                 return Err(Error::new(Kind::TooLarge, message)
                     .with("prefix", prefix.escape_ascii())
@@ -72,6 +88,7 @@ impl QuotaUsage {
         let (now, mut rates) = (Instant::now(), self.rates.lock());
         let limiter = rates.entry(user.clone()).or_insert_with(|| RateLimiter::new(BURST));
         if limiter.ready_at(now) > now {
+            self.record_refusal(Limited::User(user.clone()));
             let message = "the user has reached its rate quota; slow down, or raise it with `distkv quota rate`";
             return Err(Error::new(Kind::Overloaded, message)
                 .with("user", user)
@@ -81,6 +98,19 @@ impl QuotaUsage {
         Ok(())
     }
 
+    fn record_refusal(&self, limited: Limited) {
+        let mut refusals = self.refusals.lock();
+        if refusals.insert(limited, Instant::now()).is_none() {
+            refusals.retain(|_, at| at.elapsed() < RECENT);
+        }
+    }
+
+    /// The users and prefixes whose quotas have refused a request in the last minute.
+    pub(super) fn recent_refusals(&self) -> Vec<Limited> {
+        let refusals = self.refusals.lock();
+        refusals.iter().filter(|(_, at)| at.elapsed() < RECENT).map(|it| it.0.clone()).collect()
+    }
+
     /// The last measured size of a prefix with a quota.
     pub(super) fn size(&self, prefix: &[u8]) -> Option<u64> {
         self.sizes.read().get(&xxh3_64(prefix)).copied()
@@ -88,7 +118,7 @@ impl QuotaUsage {
 
     /// The number of prefixes that refuse writes.
     pub(super) fn exceeded(&self, quotas: &Quotas) -> usize {
-        quotas.sizes.iter().filter(|(prefix, limit)| self.is_exceeded(prefix, **limit)).count()
+        quotas.refusing().filter(|(prefix, limit)| self.is_exceeded(prefix, **limit)).count()
     }
 
     fn is_exceeded(&self, prefix: &[u8], limit: u64) -> bool {

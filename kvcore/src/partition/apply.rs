@@ -19,6 +19,7 @@ use super::watch::{Feed, Journal};
 use super::{expiry, key_groups, queues};
 use crate::engine::{Batch, Engine, Family, Operation, keys};
 use crate::raft::{Apply, Reply, offline};
+use crate::types::command::integer;
 use crate::types::{
     Bug, Change, Command, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
     injected, limits,
@@ -249,6 +250,42 @@ impl Partition {
         Ok(Outcome::Incremented { value, revision: self.header.revision })
     }
 
+    /// As `increment`, for an existing value that is `template` with an integer inserted at `offset`.
+    pub(super) fn increment_within(
+        &mut self,
+        key: &[u8],
+        by: i64,
+        template: &[u8],
+        offset: usize,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let Some(stored) = self.stored_value(key, batch)? else { return Ok(Outcome::Found(false)) };
+        let (before, after) = template.split_at(offset.min(template.len()));
+        let digits = records::split_stored(&stored)?.1.strip_prefix(before);
+        let Some(current) = digits.and_then(|it| it.strip_suffix(after)).and_then(integer) else {
+            return Ok(Outcome::NotAnInteger);
+        };
+        let Some(value) = current.checked_add(by) else { return Ok(Outcome::Overflow) };
+        self.put(key, &[before, value.to_string().as_bytes(), after].concat(), batch)?;
+        Ok(Outcome::Incremented { value, revision: self.header.revision })
+    }
+
+    /// The revision and value of a key as they are stored, including the pending batch.
+    fn stored_value(&mut self, key: &[u8], batch: &Batch) -> Result<Option<Bytes>> {
+        let wanted = keys::data(self.group, key);
+        if !self.unwritten.changed_by(batch).contains_key(&wanted) {
+            return self.read(Family::Data, &wanted);
+        }
+        let changes = batch.operations_from(0).filter_map(|operation| match operation {
+            Operation::Put { family: Family::Data, key, value } if key == wanted => {
+                Some(Some(value))
+            }
+            Operation::Delete { family: Family::Data, key } if key == wanted => Some(None),
+            _ => None,
+        });
+        Ok(changes.last().flatten().map(Bytes::copy_from_slice))
+    }
+
     pub(super) fn delete(&mut self, key: &[u8], batch: &mut Batch) -> Result<Outcome> {
         let existed = self.stored(key, batch)?.revision != 0;
         if existed {
@@ -335,6 +372,7 @@ impl Apply for Partition {
         }
         let earlier = batch.len();
         (self.sessions.level, self.journal.level) = (entry.level, entry.level);
+        self.queues.level = entry.level;
         transactions::apply::begin_entry(&self.locks, at.index);
         self.advance_time(entry.time_ms);
         self.sessions.expire(self.header.time_ms, batch);

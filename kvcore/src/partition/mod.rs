@@ -61,6 +61,7 @@ mod writer;
 pub(crate) use apply::state_machine;
 pub(crate) use backup::ChangeBudget;
 pub use backup::{Export, Importer, Pinned, Summary, commits};
+pub(crate) use expiry::Evictable;
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
 pub use records::Value;

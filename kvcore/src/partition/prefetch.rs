@@ -72,11 +72,16 @@ impl<'a> ReadSet<'a> {
             | Mutation::Coordinate(
                 Coordination::Acquire { key, .. }
                 | Coordination::SetTtl { key, .. }
-                | Coordination::Increment { key, .. },
+                | Coordination::Increment { key, .. }
+                | Coordination::IncrementWithin { key, .. },
             ) => expiring.push(key),
             Mutation::Coordinate(Coordination::Expire { keys, .. }) => {
                 *bulk |= keys.len() >= BULK_KEYS;
                 expiring.extend(keys);
+            }
+            Mutation::Coordinate(Coordination::Evict(keys)) => {
+                *bulk |= keys.len() >= BULK_KEYS;
+                expiring.extend(keys.into_iter().map(|(key, _)| key));
             }
             Mutation::Coordinate(_) => {}
             Mutation::Batch { changes } => expiring.extend(changes.into_iter().filter_map(deleted)),

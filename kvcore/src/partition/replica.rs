@@ -94,6 +94,7 @@ pub struct Replica {
     pub(super) waiters: Waiters,
     pub(super) feed: Feed,
     pub(super) consumers: super::queues::waiting::Consumers,
+    pub(super) expired_claims: super::queues::expired::ExpiredClaims,
     pub(super) key_groups: super::key_groups::apply::Shared,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
@@ -123,6 +124,7 @@ impl Replica {
         let changes = apply.changes.clone();
         let (key_groups, consumers) =
             (apply.shared_key_groups.clone(), apply.queues.consumers.clone());
+        let expired_claims = apply.queues.expired.clone();
         let stamper = Stamper::new(apply.expiry.applied.clone(), &env, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
         let group = Group::start(GroupOptions {
@@ -162,6 +164,7 @@ impl Replica {
             waiters: Waiters::default(),
             feed,
             consumers,
+            expired_claims,
             key_groups,
             restoring,
             tracker,

@@ -61,8 +61,11 @@ pub(crate) const REVISION_FLOOR: FeatureLevel = 16;
 /// Read caches may hold leases. A sole voter can no longer restart with a version that would ignore them.
 pub(crate) const CACHE_LEASES: FeatureLevel = 17;
 
+/// Size quotas can evict, partitions increment a number within a value, and a job's last expired claim is recorded as its error.
+pub(crate) const EVICTION: FeatureLevel = 18;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = CACHE_LEASES;
+pub const SUPPORTED: FeatureLevel = EVICTION;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

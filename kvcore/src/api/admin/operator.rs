@@ -151,7 +151,37 @@ impl Client {
     ) -> Op<()> {
         let is_glob = bytes.is_some() && Misuse::is_glob(&prefix);
         let action = Action::SizeQuota(message::SetSizeQuota { prefix, bytes });
-        let timeout = self.timeout(&options);
+        self.set_quota(action, is_glob, &options)
+    }
+
+    /// As [`set_size_quota`](Client::set_size_quota), but keys are evicted instead of puts being refused: first those nearest
+    /// to their expiry. Keys with a prefix in `keep` are neither counted nor evicted. Setting the quota again adds to those
+    /// prefixes, of which it has the latest 16.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a prefix that is empty or begins with `_`, or one in `keep` that does not extend it; `Unsupported`
+    /// below feature level 18; as [`set_size_quota`](Client::set_size_quota).
+    pub fn set_evicting_quota(
+        &self,
+        prefix: Bytes,
+        bytes: u64,
+        keep: Vec<Bytes>,
+        options: CallOptions,
+    ) -> Op<()> {
+        let is_glob = keep.iter().chain([&prefix]).any(|prefix| Misuse::is_glob(prefix));
+        let request = message::SetEvictingQuota { prefix, bytes, keep, replace: true };
+        self.set_quota(Action::EvictingQuota(request), is_glob, &options)
+    }
+
+    /// The same for the cache adapters. It needs only write permission on the prefix, and replaces no quota that refuses puts.
+    #[doc(hidden)]
+    pub fn limit_cache(&self, prefix: Bytes, bytes: u64, keep: Vec<Bytes>) -> Op<()> {
+        let request = message::SetEvictingQuota { prefix, bytes, keep, replace: false };
+        self.set_quota(Action::EvictingQuota(request), false, &CallOptions::default())
+    }
+
+    fn set_quota(&self, action: Action, is_glob: bool, options: &CallOptions) -> Op<()> {
+        let timeout = self.timeout(options);
         self.start(move |client| async move {
             client.operate(action, timeout).await?;
             if is_glob {

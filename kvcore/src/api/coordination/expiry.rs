@@ -94,6 +94,16 @@ impl Client {
         })
     }
 
+    /// For the cache adapters: adds to the decimal integer between two fixed texts in a key's value, and keeps its expiry.
+    /// Returns the sum, or `None` if the key is absent. Fails with `InvalidArgument` if the value has another form.
+    #[doc(hidden)]
+    pub fn increment_within(&self, key: Bytes, by: i64, around: [Bytes; 2]) -> Op<Option<i64>> {
+        let timeout = self.default_timeout();
+        self.start(
+            move |client| async move { client.increment_within(key, by, around, timeout).await },
+        )
+    }
+
     /// Returns the remaining TTL of a key, or `None` if the key is absent.
     ///
     /// # Errors

@@ -46,6 +46,27 @@ impl Client {
         }
     }
 
+    /// Adds to the decimal integer between `before` and `after` in a key's value, and returns the sum; `None` if it is absent.
+    pub(crate) async fn increment_within(
+        &self,
+        key: Bytes,
+        by: i64,
+        [before, after]: [Bytes; 2],
+        timeout: Duration,
+    ) -> Result<Option<i64>> {
+        let template = Bytes::from([&before[..], &after[..]].concat());
+        self.limits.check_key(&key)?;
+        self.limits.check_value(&template)?;
+        let (partition, offset) = (self.layout.leaf_of(&key), before.len() as u32);
+        let command = Coordination::IncrementWithin { key, by, template, offset };
+        let _permit = self.in_flight.take(command.weight())?;
+        match self.submit(partition, Mutation::Coordinate(command), timeout).await? {
+            Outcome::Incremented { value, .. } => Ok(Some(value)),
+            Outcome::Found(false) => Ok(None),
+            _ => Err(unexpected()),
+        }
+    }
+
     /// Applies `change` to a value in a compare-and-swap loop. Returns the new revision, or `None` if `change` does.
     ///
     /// # Errors

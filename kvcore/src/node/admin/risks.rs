@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use itertools::Itertools;
 
@@ -22,8 +21,6 @@ const DAY: i64 = 86_400;
 /// How long before its expiry a certificate gets a warning. The example alert rules use the same periods.
 const CERTIFICATE_DAYS: i64 = 14;
 const CA_DAYS: i64 = 30;
-/// How long a refusal by a quota is reported.
-const RECENT: Duration = Duration::from_secs(60);
 
 /// This node's local risks. Certificate expiry is measured by its own clock.
 pub(crate) fn local_risks(core: &Core) -> Risks {
@@ -31,12 +28,11 @@ pub(crate) fn local_risks(core: &Core) -> Risks {
     let (certificate, ca) = tls.map(|tls| tls.expiry()).unwrap_or_default();
     let now = core.cluster.pool.wall_ms() / 1000;
     let left = |expiry: u64| expiry.wrapping_sub(now).cast_signed();
-    let refused_at = *core.counters.last_quota_refusal.lock();
     Risks {
         certificate_seconds_left: certificate.map(left),
         ca_seconds_left: ca.map(left),
         tls_rejected: tls.is_some_and(|tls| tls.rejection().is_some()),
-        quota_refused: refused_at.is_some_and(|at| at.elapsed() < RECENT),
+        quota_refused: !core.quotas.recent_refusals().is_empty(),
         revoked: tls.map_or(0, |tls| tls.revoked()),
         metadata_corrupt: core.disk.has_corrupt_metadata(),
         restarted_tasks: core.cluster.pool.restarts().recent(),
@@ -233,7 +229,7 @@ fn describe(risks: &Risks) -> Vec<String> {
         found.push("has rejected TLS files, so a new certificate or revocation may not be in force; correct the file that its log names".into());
     }
     if risks.quota_refused {
-        found.push("has refused requests in the last minute because of a quota; see `distkv quota list`, then reduce the use or raise the quota".into());
+        found.push("has refused requests in the last minute because of a quota; `distkv top` names the user or prefix; reduce the use or raise the quota".into());
     }
     if risks.metadata_corrupt {
         found.push("has corrupt metadata on disk, so it cannot start again; take a backup, then restart it with --rebuild (docs/recovery.md#corrupt-node)".into());

@@ -19,9 +19,6 @@ mod round_trips;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::Mutex;
-use tokio::time::Instant;
-
 pub(super) use self::archive_state::ArchiveState;
 pub(super) use self::cluster_view::{ClusterView, Reports};
 pub(super) use self::departure::Departed;
@@ -79,5 +76,4 @@ pub(super) struct Counters {
     pub(super) scrub_bytes: AtomicU64,
     pub(super) scrub_passes: AtomicU64,
     pub(super) scrub_errors: AtomicU64,
-    pub(super) last_quota_refusal: Mutex<Option<Instant>>,
 }

@@ -108,6 +108,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("backups_in_progress", count(core.backups.len()), "Backups for which this node holds views."),
         ("last_backup_timestamp_seconds", Some(core.cluster.last_backup_ms().unwrap_or(0) / 1000), "When the last complete backup was taken; 0 if none is recorded."),
         ("size_quotas_reached", count(core.quotas.exceeded(&state.quotas)), "Prefixes that refuse writes because of their size quota."),
+        ("keys_evicted_total", Some(core.quotas.evicted.load(Ordering::Relaxed)), "Keys that leaders here have evicted for size quotas."),
         ("scrub_bytes_total", Some(core.counters.scrub_bytes.load(Ordering::Relaxed)), "Bytes that the background scrub has checked."),
         ("scrub_passes_total", Some(core.counters.scrub_passes.load(Ordering::Relaxed)), "Passes of the scrub over all replicas of this node."),
         ("scrub_errors_total", Some(core.counters.scrub_errors.load(Ordering::Relaxed)), "Times that the scrub found a replica or the metadata corrupt or unreadable."),

@@ -9,6 +9,7 @@
 //! - `usage` measures prefixes, for operators and for the size quotas.
 //! - `splitter` drives the splits of replicas, and `split_copy` builds their children.
 
+mod eviction;
 pub(super) mod log_compaction;
 pub(super) mod quiescence;
 pub(super) mod reclaim;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::eviction;
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::quotas::{QuotaUsage, prefix_size};
@@ -128,12 +129,20 @@ async fn measure_quotas(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) 
         let (begun, quotas, replicas) =
             (Instant::now(), cluster.state().quotas.clone(), leaders(cluster, host));
         let mut sizes = Vec::new();
-        for prefix in quotas.sizes.keys() {
+        for (prefix, _) in quotas.refusing() {
             sizes.extend(measure_quota(cluster, host, &replicas, prefix).await);
         }
-        *usage.own_sizes.lock() = sizes;
+        let evicting = eviction::measure(host, &quotas, &replicas).await;
+        let publish = |evicting: &[eviction::Measured<'_>]| {
+            let all = sizes.iter().cloned().chain(evicting.iter().map(eviction::Measured::size));
+            *usage.own_sizes.lock() = all.collect();
+            update_sizes(cluster, host, usage);
+        };
+        publish(&evicting);
         // A change of leaders cuts the pause short.
         let (due, led) = (Instant::now() + PAUSE_FACTOR * begun.elapsed(), partitions(&replicas));
+        let leaves = cluster.state().table.iter().count();
+        publish(&eviction::evict(host, usage, evicting, leaves).await);
         drop(replicas);
         tokio::time::sleep(PAUSE).await;
         while Instant::now() < due && partitions(&leaders(cluster, host)) == led {
@@ -149,12 +158,15 @@ pub(crate) fn partitions(replicas: &[Arc<Replica>]) -> Vec<u16> {
 
 async fn sum(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) -> Infallible {
     loop {
-        usage.keep_own_sizes(&leaders(cluster, host).iter().map(|it| it.partition()).collect());
-        let others =
-            cluster.peer_health.lock().values().flat_map(|it| it.prefix_sizes.clone()).collect();
-        let state = cluster.state();
-        usage.update_sizes(&state.quotas, &state.table.layout, others);
-        drop(state);
+        update_sizes(cluster, host, usage);
         tokio::time::sleep(PERIOD).await;
     }
+}
+
+fn update_sizes(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) {
+    usage.keep_own_sizes(&leaders(cluster, host).iter().map(|it| it.partition()).collect());
+    let others =
+        cluster.peer_health.lock().values().flat_map(|it| it.prefix_sizes.clone()).collect();
+    let state = cluster.state();
+    usage.update_sizes(&state.quotas, &state.table.layout, others);
 }

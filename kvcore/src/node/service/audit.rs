@@ -146,6 +146,14 @@ fn operate_text(action: &operate::Action) -> String {
         SizeQuota(it) => {
             format!("SetSizeQuota (prefix: {}, bytes: {})", quoted(&it.prefix), quota(it.bytes))
         }
+        operate::Action::EvictingQuota(it) => {
+            let keep = it.keep.iter().take(16).map(|prefix| quoted(prefix)).join(" ");
+            format!(
+                "SetEvictingQuota (prefix: {}, bytes: {}, keep: {keep})",
+                quoted(&it.prefix),
+                it.bytes
+            )
+        }
         RestorePrefix(it) => {
             let (prefix, overwrite, dry_run) = (quoted(&it.prefix), it.overwrite, it.dry_run);
             format!("RestorePrefix (prefix: {prefix}, overwrite: {overwrite}, dry_run: {dry_run})")

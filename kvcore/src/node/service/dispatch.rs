@@ -225,7 +225,6 @@ impl Handler for Handlers {
                 core.quotas.admit(&core.cluster.state().quotas, origin.user.as_ref(), execute)
             {
                 self.metrics.quota_refusals.inc();
-                *core.counters.last_quota_refusal.lock() = Some(tokio::time::Instant::now());
                 return failed(error);
             }
             core.sampler.record(origin, execute, &core.env);

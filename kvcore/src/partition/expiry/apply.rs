@@ -140,11 +140,14 @@ impl Partition {
             Coordination::Increment { key, by, ttl } => {
                 let expires = self.expires(key, ttl.map_or(Expiry::Keep, Expiry::KeepOr), batch)?;
                 let outcome = self.increment(key, by, batch)?;
-                if let Outcome::Incremented { revision, .. } = outcome {
-                    self.edit(key, &|_| false, expires.map(|it| (revision, it)), batch)?;
-                }
-                Ok(outcome)
+                self.expire_sum(key, outcome, expires, batch)
             }
+            Coordination::IncrementWithin { key, by, template, offset } => {
+                let expires = self.expires(key, Expiry::Keep, batch)?;
+                let outcome = self.increment_within(key, by, template, offset as usize, batch)?;
+                self.expire_sum(key, outcome, expires, batch)
+            }
+            Coordination::Evict(ref keys) => self.evict(keys, batch),
             Coordination::Lease(lease, step) => {
                 self.expiry.leases.apply(self.group, lease, step, owner, now, batch)
             }
@@ -166,6 +169,20 @@ impl Partition {
             Coordination::Seal(split) => self.decide_split(split, true, batch),
             Coordination::CancelSplit(split) => self.decide_split(split, false, batch),
         }
+    }
+
+    /// Sets the expiry of the value that an increment has written, if any.
+    fn expire_sum(
+        &mut self,
+        key: &[u8],
+        outcome: Outcome,
+        expires: Option<Expires>,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        if let Outcome::Incremented { revision, .. } = outcome {
+            self.edit(key, &|_| false, expires.map(|it| (revision, it)), batch)?;
+        }
+        Ok(outcome)
     }
 
     pub(in crate::partition) fn set_ttl(
@@ -266,10 +283,9 @@ impl Partition {
             skipped |= due.is_empty();
             let current = self.stored(key, batch)?.revision;
             if due.iter().any(|(revision, _)| *revision == current) {
-                match self.job_after_expiry(key, batch)? {
-                    Some(state) => self.put(key, &state, batch)?,
-                    None => self.delete(key, batch)?,
-                };
+                if !self.expire_job(key, batch)? {
+                    self.delete(key, batch)?;
+                }
                 deleted += 1;
             }
         }

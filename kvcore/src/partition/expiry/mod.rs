@@ -5,6 +5,7 @@
 //! - `sweep` finds due keys at the leader and proposes their deletion, within the node's `limit`.
 //! - `access` does so for the keys of an operation that comes before the sweep.
 //! - `earliest` tracks whether any key can be due.
+//! - `eviction` deletes keys before their time, for size quotas.
 //! - `backpressure` slows writers while the sweep is behind.
 //! - `waiters` queues requests for a held lock at the leader. It is advisory and not replicated.
 //! - `inspect` lists leases for operators, and `acquisitions` tracks the age of locks.
@@ -16,6 +17,7 @@ mod acquisitions;
 pub(super) mod apply;
 mod backpressure;
 mod earliest;
+mod eviction;
 mod inspect;
 pub(super) mod leases;
 mod limit;
@@ -23,6 +25,7 @@ pub(super) mod record;
 mod sweep;
 mod waiters;
 
+pub(crate) use eviction::Evictable;
 pub use leases::LeaseState;
 pub use limit::ExpiryLimit;
 pub use record::Expires;

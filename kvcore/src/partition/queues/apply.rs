@@ -10,17 +10,22 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::expired::ExpiredClaims;
 use super::waiting::Consumers;
 use crate::engine::{Batch, Family, keys};
 use crate::partition::apply::Partition;
 use crate::partition::records;
 use crate::types::command::integer;
+use crate::types::consumer::encode_dead_letter;
+use crate::types::level::{self, FeatureLevel};
 use crate::types::queue::{JobId, JobState, Phase};
 use crate::types::transaction::Access;
 use crate::types::{Bug, Result, Revision, injected};
 
 /// A claim stops after skipping this many jobs that transactions have locked.
 const LOCKED_JOBS: usize = 256;
+/// Replicas store it, so changing it needs a feature level.
+const EXPIRED: &str = "the claim expired: its consumer crashed, hung or was cut off";
 
 /// The record of a queue that has jobs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +60,9 @@ pub(in crate::partition) struct State {
     /// The queues in which that batch makes a job ready.
     filled: BTreeSet<Vec<u8>>,
     pub(in crate::partition) consumers: Consumers,
+    pub(in crate::partition) expired: ExpiredClaims,
+    /// That of the entry that is being applied.
+    pub(in crate::partition) level: FeatureLevel,
 }
 
 impl State {
@@ -137,19 +145,29 @@ impl Partition {
         Ok(claimed)
     }
 
-    /// The value that a key gets instead of being deleted when it expires, if it is the state of a job.
-    pub(in crate::partition) fn job_after_expiry(
+    /// Makes a job ready or dead when its delay or claim has expired. False if the key is not the state of a job.
+    pub(in crate::partition) fn expire_job(
         &mut self,
         key: &[u8],
-        batch: &Batch,
-    ) -> Result<Option<Bytes>> {
-        if self.job_of(key).is_none() {
-            return Ok(None);
+        batch: &mut Batch,
+    ) -> Result<bool> {
+        let Some((prefix, id)) = self.job_of(key) else { return Ok(false) };
+        let Some(state) = self.job_state(key, batch)? else { return Ok(false) };
+        let dead = matches!(state.phase, Phase::ClaimedLast | Phase::Dead);
+        let phase = if dead { Phase::Dead } else { Phase::Ready };
+        self.put(key, &JobState { phase, ..state }.encode(), batch)?;
+        match state.phase {
+            Phase::Claimed => self.queues.expired.record(id, state.attempts),
+            Phase::ClaimedLast if self.queues.level >= level::EVICTION => {
+                let (key, record) =
+                    (id.error_key(prefix), encode_dead_letter(self.header.time_ms, EXPIRED));
+                if !self.locks.blocks([Access::Write(&key)].into_iter()) {
+                    self.put(&key, &record, batch)?;
+                }
+            }
+            _ => {}
         }
-        Ok(self.job_state(key, batch)?.map(|state| {
-            let dead = matches!(state.phase, Phase::ClaimedLast | Phase::Dead);
-            JobState { phase: if dead { Phase::Dead } else { Phase::Ready }, ..state }.encode()
-        }))
+        Ok(true)
     }
 
     fn append(

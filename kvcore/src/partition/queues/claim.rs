@@ -1,5 +1,6 @@
 //! Serves a claim at the leader. It is proposed only if a job is ready, so idle consumers write no log entries.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,11 +17,13 @@ use crate::types::{Command, Consistency, Error, Mutation, Outcome, Result, Revis
 
 /// The longest that one request waits for a job.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The same for a request that claims nothing.
+const MAX_IDLE_WAIT: Duration = Duration::from_secs(20);
 /// The pause while transactions have locked the ready jobs.
 const PAUSE: Duration = Duration::from_millis(20);
 
 fn limit_wait(wait_ms: u32, timeout: Duration) -> Duration {
-    Duration::from_millis(wait_ms.into()).min(MAX_WAIT).min(timeout / 2)
+    Duration::from_millis(wait_ms.into()).min(timeout / 2)
 }
 
 impl Replica {
@@ -41,7 +44,7 @@ impl Replica {
             return Err(Error::internal("the command is not a claim"));
         };
         self.check_placed(command.mutation.keys())?;
-        let wait = limit_wait(*wait_ms, timeout);
+        let wait = limit_wait(*wait_ms, timeout).min(MAX_WAIT);
         let (consumer, deadline) = (self.consumers.join(queue), Instant::now() + wait);
         let outcome = loop {
             let turn = tokio::time::timeout_at(deadline, consumer.turn(|| self.ready_jobs(queue)));
@@ -77,8 +80,16 @@ impl Replica {
     /// As [`read`](Replica::read).
     pub async fn wait_for_job(&self, queue: &Bytes, wait_ms: u32, timeout: Duration) -> Result<()> {
         let consumer = self.consumers.join(queue);
-        let turn = consumer.turn(|| self.ready_jobs(queue));
-        tokio::time::timeout(limit_wait(wait_ms, timeout), turn).await.ok().transpose().map(drop)
+        let mut turn = pin!(consumer.turn(|| self.ready_jobs(queue)));
+        let deadline = Instant::now() + limit_wait(wait_ms, timeout).min(MAX_IDLE_WAIT);
+        // Nothing wakes the request if its jobs now arrive elsewhere.
+        while Instant::now() < deadline && self.group().leads() && !self.is_sealed() {
+            let next_check = deadline.min(Instant::now() + MAX_WAIT);
+            if let Ok(turn) = tokio::time::timeout_at(next_check, &mut turn).await {
+                return turn.map(drop);
+            }
+        }
+        Ok(())
     }
 
     async fn has_no_ready_job(&self, queue: &[u8]) -> Result<bool> {

@@ -48,6 +48,9 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
         Coordination::Increment { key, by, ttl } => {
             Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms: ttl.map(millis) })
         }
+        Coordination::IncrementWithin { key, by, template, offset } => {
+            Step::IncrementWithin(message::IncrementWithin { key, by, template, offset })
+        }
         Coordination::Claim { queue, ttl, max_attempts, wait_ms } => {
             let ttl_ms = millis(ttl);
             Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms, count: 1 })
@@ -81,6 +84,9 @@ pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination>
         }
         Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms }) => {
             Coordination::Increment { key: copy(&key), by, ttl: ttl_ms.map(duration) }
+        }
+        Step::IncrementWithin(message::IncrementWithin { key, by, template, offset }) => {
+            Coordination::IncrementWithin { key: copy(&key), by, template: copy(&template), offset }
         }
         Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms, count }) => {
             let (queue, ttl) = (copy(&queue), duration(ttl_ms));

@@ -114,6 +114,7 @@ fn of_step(step: &Step, visit: &mut dyn FnMut(&[u8], Effect)) {
         }
         Step::Lease(_) => visit(&[], Effect::Exempt),
         Step::Increment(it) => visit(&it.key, Effect::Store),
+        Step::IncrementWithin(it) => visit(&it.key, Effect::Store),
         Step::ReadTtls(it) => it.keys.iter().for_each(|key| visit(key, Effect::Read)),
         Step::InspectQueue(it) => visit(&it.queue, Effect::Read),
         Step::Subscribe(it) => it.filter.iter().for_each(|filter| visit(&filter.key, Effect::Read)),

@@ -17,8 +17,8 @@ use crate::rpc::message::request::Body;
 use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
 use crate::rpc::message::{self, Execute, backup, colocate, lease_call, manage, operate, restore};
 use crate::types::level::{
-    ACCESS_CONTROL, CACHE_LEASES, COORDINATION, DEPLOYS, KEEP_TTL, KEY_GROUPS, QUOTAS, RESTORE,
-    SCALING, TRANSACTIONS,
+    ACCESS_CONTROL, CACHE_LEASES, COORDINATION, DEPLOYS, EVICTION, KEEP_TTL, KEY_GROUPS, QUOTAS,
+    RESTORE, SCALING, TRANSACTIONS,
 };
 use crate::types::{Consistency, limits};
 
@@ -134,7 +134,7 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
 /// These have no metrics, because some take seconds by design.
 #[rustfmt::skip]
 fn describe_operate(request: &message::Operate) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Backup, Node};
+    use Needs::{Admin, AdminAudited, Backup, Node, WriteAudited};
     use operate::Action;
     let Some(action) = &request.action else { return Description { route: Route::Local, ..unknown() } };
     let audited = AdminAudited(Audit::Operate(action));
@@ -153,6 +153,11 @@ fn describe_operate(request: &message::Operate) -> Description<'_> {
         Action::Compact(_) => ("compact", audited, None),
         Action::RestorePrefix(_) => ("restore", audited, None),
         Action::RateQuota(_) | Action::SizeQuota(_) => ("set_quota", audited, Some(Feature(QUOTAS, "a quota"))),
+        Action::EvictingQuota(it) => {
+            // Whoever may write the prefix may delete its keys anyway.
+            let permission = if it.replace { audited } else { WriteAudited(&it.prefix, Audit::Operate(action)) };
+            ("set_quota", permission, Some(Feature(EVICTION, "a quota that evicts")))
+        }
         Action::BackupDone(_) => ("backup", Backup, Some(Feature(QUOTAS, "recording a backup"))),
     };
     let permission = if request.local { Node } else { permission };
@@ -279,6 +284,10 @@ fn describe_step(step: &Step) -> Description<'_> {
         Step::SetTtl(it) => (counted(Label::SetTtl), Write(&it.key), coordination("a ttl"), Client, Ambiguous),
         Step::Increment(it) => {
             let level = Some(Feature(KEEP_TTL, "an increment with ttl or keep_ttl"));
+            (counted(Label::Increment), ReadWrite(&it.key), level, Client, Ambiguous)
+        }
+        Step::IncrementWithin(it) => {
+            let level = Some(Feature(EVICTION, "an increment within a value"));
             (counted(Label::Increment), ReadWrite(&it.key), level, Client, Ambiguous)
         }
         Step::ReadTtls(it) => {

@@ -33,7 +33,11 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             Coordination::Declare(_) if injected(Bug::UnannouncedFence) => Some(vec![]),
             Coordination::Acquire { key, .. }
             | Coordination::SetTtl { key, .. }
-            | Coordination::Increment { key, .. } => Some(vec![key_hash(key.as_ref())]),
+            | Coordination::Increment { key, .. }
+            | Coordination::IncrementWithin { key, .. } => Some(vec![key_hash(key.as_ref())]),
+            Coordination::Evict(keys) => {
+                Some(keys.iter().map(|(key, _)| key_hash(key.as_ref())).collect())
+            }
             Coordination::Expire { keys, .. } => {
                 Some(keys.iter().map(|key| key_hash(key.as_ref())).collect())
             }

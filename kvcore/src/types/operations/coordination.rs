@@ -1,5 +1,6 @@
 //! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5),
-//! splits (level 6), increments that keep an expiry (level 8), key groups and queues (levels 9 and 12).
+//! splits (level 6), increments that keep an expiry (level 8), key groups and queues (levels 9 and 12), eviction and
+//! increments within a value (level 18).
 
 use std::time::Duration;
 
@@ -97,6 +98,19 @@ pub enum Coordination<B = Bytes> {
         #[serde(skip)]
         wait_ms: u32,
     },
+    /// Deletes those of the keys that still have these revisions and are not locked.
+    Evict(Vec<(B, Revision)>),
+    /// Adds to the decimal integer within the value of a key that exists, and keeps its expiry.
+    IncrementWithin {
+        /// The key.
+        key: B,
+        /// The amount to add.
+        by: i64,
+        /// The value without its integer.
+        template: B,
+        /// The integer's offset in the value.
+        offset: u32,
+    },
 }
 
 /// A step of a restore. Each is idempotent, and returns whether the partition still accepts the backup's keys.
@@ -133,9 +147,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
     /// The access that must not conflict with a transaction's locks.
     pub(crate) fn access(&self) -> Option<Access<'_>> {
         match self {
-            Coordination::Acquire { key, .. } | Coordination::Increment { key, .. } => {
-                Some(Access::Write(key.as_ref()))
-            }
+            Coordination::Acquire { key, .. }
+            | Coordination::Increment { key, .. }
+            | Coordination::IncrementWithin { key, .. } => Some(Access::Write(key.as_ref())),
             Coordination::SetTtl { key, .. }
             | Coordination::Claim { queue: key, .. }
             | Coordination::ClaimMany { queue: key, .. } => Some(Access::Read(key.as_ref())),
@@ -164,6 +178,8 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             }
             Coordination::Declare(declaration) => declaration.rule.prefix.len(),
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
+            Coordination::Evict(keys) => keys.iter().map(|(key, _)| bytes(key)).sum(),
+            Coordination::IncrementWithin { key, template, .. } => bytes(key) + bytes(template),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),
             Coordination::Unsubscribe(filters) => filters.iter().map(|it| bytes(&it.key)).sum(),
         }

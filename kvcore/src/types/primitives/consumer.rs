@@ -78,7 +78,7 @@ pub struct WorkerOptions {
     pub backoff: Duration,
     /// The delay at which the doubling stops: 10 minutes by default.
     pub max_backoff: Duration,
-    /// An attempt fails if its handler takes longer: 30 minutes by default.
+    /// A handler that takes longer is interrupted, which fails its attempt: 30 minutes by default.
     pub time_limit: Duration,
     /// How long running handlers get after a stop, before their jobs are released: 10 s by default.
     pub stop_timeout: Duration,

@@ -74,7 +74,7 @@ fn split_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Identifies a job. The ids of one producer sort by time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct JobId([u8; 16]);
 
 impl JobId {

@@ -7,13 +7,16 @@ use std::str::FromStr;
 
 use bytesize::ByteSize;
 use clap::Subcommand;
-use kvcore::api::{QuotaList, Result};
+use kvcore::api::{Bytes, Error, Kind, QuotaList, Result};
 use serde_json::json;
 
 use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::codec;
 use crate::output::{findings, report, table};
+
+/// The prefixes of the Python adapters that store sessions beside cached values.
+const CACHE_ADAPTERS: [&[u8]; 2] = [b"django/", b"cachelib/"];
 
 #[derive(Subcommand)]
 pub enum Quota {
@@ -40,6 +43,12 @@ pub enum Quota {
         /// A size such as 10GiB, or off
         #[arg(value_name = "SIZE")]
         bytes: Limit<ByteSize>,
+        /// Evict keys instead of refusing puts, first those nearest to their expiry
+        #[arg(long)]
+        evict: bool,
+        /// With --evict, neither count nor evict the keys with this longer prefix. May be repeated, and adds to earlier ones; a quota has the latest 16
+        #[arg(long, value_name = "PREFIX", requires = "evict")]
+        keep: Vec<OsString>,
         #[command(flatten)]
         confirm: Confirm,
         #[command(flatten)]
@@ -47,7 +56,7 @@ pub enum Quota {
     },
     /// Show the quotas, and the sizes of their prefixes.
     List {
-        /// Print a JSON object: rates (user, per_second), sizes (prefix, limit_bytes, used_bytes)
+        /// Print a JSON object: rates (user, per_second), sizes (prefix, limit_bytes, used_bytes, evict, keep)
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -81,7 +90,16 @@ impl Quota {
                     .wait()
                     .map(|()| confirmation(rate.is_some()))?
             }
-            Quota::Size { prefix, bytes: Limit(size), confirm, target } => {
+            Quota::Size { prefix, bytes: Limit(Some(size)), evict: true, keep, target, .. } => {
+                let (client, options) = target.connect()?;
+                let (prefix, keep) = (bytes(prefix), Vec::from_iter(keep.into_iter().map(bytes)));
+                if keep.is_empty() {
+                    check_for_sessions(&prefix, &client.quotas(options.clone()).wait()?)?;
+                }
+                client.set_evicting_quota(prefix, size.as_u64(), keep, options).wait()?;
+                confirmation(true)
+            }
+            Quota::Size { prefix, bytes: Limit(size), confirm, target, .. } => {
                 let (client, options) = target.connect()?;
                 if let Some(size) = size.filter(|_| prefix.is_empty()) {
                     confirm.ask_or_warn(Some(&client), || {
@@ -89,11 +107,8 @@ impl Quota {
                         Ok(format!("refuses puts beyond {size} for {}", findings::keys_with(b"")))
                     })?;
                 }
-                let set = client.set_size_quota(
-                    prefix.into_vec().into(),
-                    size.map(|size| size.as_u64()),
-                    options,
-                );
+                let set =
+                    client.set_size_quota(bytes(prefix), size.map(|size| size.as_u64()), options);
                 set.wait().map(|()| confirmation(size.is_some()))?
             }
             Quota::List { json, target } => {
@@ -106,10 +121,29 @@ impl Quota {
     }
 }
 
+fn bytes(argument: OsString) -> Bytes {
+    argument.into_vec().into()
+}
+
+/// Refuses to evict from a cache adapter's keys unless the quota exempts some, as those of `max_size` do.
+fn check_for_sessions(prefix: &[u8], list: &QuotaList) -> Result<()> {
+    let overlaps = |adapter: &&[u8]| adapter.starts_with(prefix) || prefix.starts_with(adapter);
+    let keeps_some = (list.sizes.iter())
+        .any(|it| it.prefix == prefix && it.keep.as_ref().is_some_and(|keep| !keep.is_empty()));
+    if !prefix.is_empty() && CACHE_ADAPTERS.iter().any(overlaps) && !keeps_some {
+        return Err(Error::new(
+            Kind::InvalidArgument,
+            "this could evict sessions; set the cache's max_size instead, or give their prefix with --keep",
+        ));
+    }
+    Ok(())
+}
+
 fn as_json(list: &QuotaList) -> Result<String> {
     let sizes = (list.sizes.iter()).map(|it| {
+        let keep = it.keep.iter().flatten().map(|it| codec::with_bytes(json!({}), "prefix", it));
         codec::with_bytes(
-            json!({ "limit_bytes": it.limit_bytes, "used_bytes": it.used_bytes }),
+            json!({ "limit_bytes": it.limit_bytes, "used_bytes": it.used_bytes, "evict": it.keep.is_some(), "keep": Vec::from_iter(keep) }),
             "prefix",
             &it.prefix,
         )
@@ -125,7 +159,7 @@ fn as_table(list: &QuotaList) -> String {
     let sizes = list.sizes.iter().map(|it| {
         let prefix = format!("\"{}\"", findings::key(&it.prefix));
         [
-            "size".into(),
+            if it.keep.is_some() { "evict" } else { "size" }.into(),
             prefix,
             table::bytes(it.limit_bytes),
             findings::or_dash(it.used_bytes.map(table::bytes)),

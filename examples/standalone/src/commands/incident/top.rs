@@ -19,7 +19,7 @@ pub struct Top {
     period: Seconds,
     #[command(flatten)]
     rows: Rows,
-    /// Print a JSON object: per_second, users, clients, keys, partial
+    /// Print a JSON object: per_second, users, clients, keys, refused_users, refused_prefixes, partial
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -36,7 +36,12 @@ impl Top {
             let rates = json!({ "reads_per_second": it.reads_per_second, "writes_per_second": it.writes_per_second });
             codec::with_bytes(rates, "key", &it.key)
         });
-        let object = json!({ "per_second": top.per_second, "users": Vec::from_iter(users), "clients": top.clients, "keys": Vec::from_iter(keys) });
+        let prefixes =
+            top.refused_prefixes.iter().map(|it| codec::with_bytes(json!({}), "prefix", it));
+        let object = json!({
+            "per_second": top.per_second, "users": Vec::from_iter(users), "clients": top.clients, "keys": Vec::from_iter(keys),
+            "refused_users": top.refused_users, "refused_prefixes": Vec::from_iter(prefixes),
+        });
         findings::print(self.json, &top.coverage, object, &text(&top))
     }
 }
@@ -60,10 +65,17 @@ fn text(top: &Sample) -> String {
         let (reads, writes) = (it.reads_per_second, it.writes_per_second);
         [rate(reads), rate(writes), share(reads + writes), findings::key(&it.key)]
     });
+    let refused_users = top.refused_users.iter().map(|user| ["rate".into(), user.clone()]);
+    let refused_prefixes = (top.refused_prefixes.iter())
+        .map(|prefix| ["size".into(), format!("\"{}\"", findings::key(prefix))]);
     let tables = [
         table::table(["OPS/S", "SHARE", "USER"], users),
         table::table(["OPS/S", "SHARE", "CLIENT", "USER"], clients),
         table::table(["READS/S", "WRITES/S", "SHARE", "KEY"], keys),
+        table::table(
+            ["QUOTA", "REFUSED IN THE LAST MINUTE"],
+            refused_users.chain(refused_prefixes),
+        ),
     ];
     let filled = tables.iter().filter(|table| table.lines().count() > 1);
     filled.fold(format!("{} operations per second\n", rate(top.per_second)), |text, table| {

@@ -32,9 +32,12 @@ pub(super) async fn claim(
         let state =
             state.filter(|it| it.1 == revision).and_then(|it| JobState::decode(integer(&it.0)?));
         bytes += value.as_ref().map_or(0, |value| value.len());
-        let (id, attempts) = (id.to_string(), state.map_or(0, |state| state.attempts));
+        let attempts = state.map_or(0, |state| state.attempts);
+        let expired = replica.report_expired_claim(id, attempts);
         jobs.push(message::ClaimedJob {
-            id,
+            id: id.to_string(),
+            after_expiry: expired.is_some(),
+            needs_backoff: expired == Some(true),
             revision,
             attempts,
             value,

@@ -57,6 +57,9 @@ pub(in crate::node::service) fn partition_of(
             ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
             by_key(key)
         }
+        Step::IncrementWithin(it) => {
+            limits.check_value(&it.template).and_then(|()| by_key(&it.key))
+        }
         Step::ReadTtls(read) => {
             limits.check_keys(&read.keys)?;
             checked_partition(layout, read.partition, read.keys.iter().map(AsRef::as_ref))

@@ -41,7 +41,8 @@ fn routing_key(execute: &message::Execute) -> Option<&[u8]> {
         Route::Coordination(
             Step::Acquire(message::Acquire { key, .. })
             | Step::SetTtl(message::SetTtlRequest { key, .. })
-            | Step::Increment(message::IncrementKeepingTtl { key, .. }),
+            | Step::Increment(message::IncrementKeepingTtl { key, .. })
+            | Step::IncrementWithin(message::IncrementWithin { key, .. }),
         ) => Some(key),
         _ => None,
     }

@@ -72,6 +72,9 @@ async fn cluster_wide(core: &Core, action: Action, timeout: Duration) -> Result<
             let change = Change::SizeQuota { prefix: prefix.into(), bytes };
             json(&commit_everywhere(&core.cluster, &change, timeout).await?)
         }
+        Action::EvictingQuota(request) => {
+            json(&quotas::set_evicting(core, request, timeout).await?)
+        }
         Action::BackupDone(created_ms) => {
             // A time in the future would silence the alert about old backups.
             let created_ms = created_ms.min(core.cluster.pool.time().now_ms());

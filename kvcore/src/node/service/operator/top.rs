@@ -1,6 +1,6 @@
 //! The busiest users, clients and keys, from a sample on every node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::gather::{Coverage, gather};
 use super::{MAX_ROWS, rows};
 use crate::node::context::Core;
+use crate::node::quotas::Limited;
 use crate::rpc::message::{SampleRequests, operate::Action};
 use crate::types::{Error, Result};
 
@@ -26,6 +27,12 @@ pub struct Top {
     pub clients: Vec<BusyCaller>,
     /// The busiest keys.
     pub keys: Vec<BusyKey>,
+    /// The users whose rate quota has refused a request in the last minute.
+    #[serde(default)]
+    pub refused_users: BTreeSet<String>,
+    /// The prefixes whose size quota has done so.
+    #[serde(default)]
+    pub refused_prefixes: BTreeSet<Bytes>,
     /// The nodes missing from the report.
     pub coverage: Coverage,
 }
@@ -61,6 +68,8 @@ struct Sums {
     users: BTreeMap<(String, Option<String>), f64>,
     clients: BTreeMap<(String, Option<String>), f64>,
     keys: BTreeMap<Bytes, (f64, f64)>,
+    refused_users: BTreeSet<String>,
+    refused_prefixes: BTreeSet<Bytes>,
 }
 
 impl Sums {
@@ -87,6 +96,8 @@ impl Sums {
             users: callers(self.users),
             clients: callers(self.clients),
             keys,
+            refused_users: self.refused_users,
+            refused_prefixes: self.refused_prefixes,
             coverage,
         }
     }
@@ -120,6 +131,12 @@ pub(super) async fn local(core: &Core, request: SampleRequests) -> Result<Top> {
             sums.add_key(sampled.key.into(), reads, rate - reads);
         }
     }
+    for limited in core.quotas.recent_refusals() {
+        match limited {
+            Limited::User(user) => sums.refused_users.insert(user.to_string()),
+            Limited::Prefix(prefix) => sums.refused_prefixes.insert(prefix.into()),
+        };
+    }
     // More rows than wanted, because a caller's operations are spread over the nodes.
     Ok(sums.into_top(MAX_ROWS.min(10 * rows(request.limit)), Coverage::default()))
 }
@@ -129,6 +146,8 @@ pub(super) async fn merged(core: &Core, request: SampleRequests, timeout: Durati
     let mut sums = Sums::default();
     for part in parts {
         sums.all += part.per_second;
+        sums.refused_users.extend(part.refused_users);
+        sums.refused_prefixes.extend(part.refused_prefixes);
         for (sums, callers) in [(&mut sums.users, part.users), (&mut sums.clients, part.clients)] {
             callers
                 .into_iter()
