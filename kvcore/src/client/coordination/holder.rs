@@ -187,12 +187,19 @@ impl Shared {
         if *self.lost.borrow() { Duration::ZERO } else { remaining }
     }
 
+    /// A renewal is due after a quarter to a third of the TTL. It is made at a multiple of a twelfth, so that those of many
+    /// holders share log entries and syncs.
+    fn until_renewal(&self) -> Duration {
+        let step = self.ttl / 12;
+        let latest = self.confirmed.lock().saturating_add(4 * step);
+        let early = Duration::from_nanos((latest.as_nanos() % step.as_nanos().max(1)) as u64);
+        latest.saturating_sub(early).saturating_sub(self.clock.monotonic())
+    }
+
     /// Renews until the resource is gone or, for a lock or claim, may be lost.
     async fn renew(&self) {
         loop {
-            while let Some(remaining) =
-                (self.ttl / 3).checked_sub(self.age()).filter(|remaining| !remaining.is_zero())
-            {
+            while let Some(remaining) = Some(self.until_renewal()).filter(|it| !it.is_zero()) {
                 tokio::time::sleep(remaining.min(MAX_SLEEP)).await;
             }
             if self.stopped.load(Ordering::Relaxed) {
