@@ -142,7 +142,9 @@ class _Tasks:
             else:
                 self._finish(job, error)
         else:
-            self._finish(job, None)
+            # A handler that has caught its cancellation may have left its work undone.
+            if asyncio.current_task() not in self._interrupted:
+                self._finish(job, None)
 
     def _finish(self, job: _native.Job, error: BaseException | None) -> None:
         if error is not None:

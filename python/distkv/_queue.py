@@ -65,8 +65,8 @@ class Queue:
         max_attempts: a job that has failed this often goes to the dead-letter list; 25, or 1.3 to 2.6 hours.
         backoff, max_backoff: as for `claim`; 1 second and 10 minutes.
         ttl: how long a claim outlasts a worker that has crashed; 30 seconds.
-        time_limit: an attempt fails after this time; 30 minutes. A thread cannot be cancelled: the handler sees
-            `job.lost`, and counts toward `concurrency` until it returns.
+        time_limit: 30 minutes. A thread cannot be cancelled: the handler then sees `job.lost`, which fails the attempt,
+            and counts toward `concurrency` until it returns. If it returns soon without looking, the job is done.
         stop_timeout: how long running handlers get after a stop, before their jobs are released; 10 seconds.
         """
         self._client.work({self.name: handler}, stop=stop, **options)

@@ -11,6 +11,7 @@ import distkv
 import pytest
 from conftest import succeeded
 from distkv import aio
+from instances import until
 from test_processes import QUIET
 
 WAIT = 60
@@ -261,3 +262,34 @@ def test_handlers_that_block_all_slots_are_reported(queue, stop, caplog):
     queue.put("")
     queue.work(hang, time_limit=0.5, stop=stop)
     assert "runs no jobs" in caplog.text
+
+
+def test_a_job_that_ends_its_process_takes_no_other_with_it(run, node, queue):
+    program = """
+stop = threading.Event()
+def handle(job):
+    if job.value == b"poison":
+        os._exit(3)
+    time.sleep(0.3)
+def stop_when_done():
+    while (stats := queue.stats()).ready + stats.delayed + stats.claimed:
+        time.sleep(0.05)
+    stop.set()
+threading.Thread(target=stop_when_done, daemon=True).start()
+queue.work(handle, concurrency=4, max_attempts=3, backoff=0, ttl=2, stop=stop)
+"""
+    queue.put_many(["healthy", "poison", "healthy", "healthy"])
+    codes = [run(QUIET + PROGRAM + program, node.address, queue.name.decode()).returncode for _ in range(4)]
+    assert codes == [3, 3, 3, 0]
+    assert [(job.value, "claim expired" in job.error) for job in queue.dead()] == [(b"poison", True)]
+
+
+def test_a_handler_that_completes_after_its_time_limit_runs_once(work, queue, stop, caplog):
+    def overrun(job):
+        until(lambda: "ignores its time limit" in caplog.text)
+        stop.set()
+
+    queue.put("")
+    queue.claim().retry()
+    work(overrun, time_limit=0.05, stop=stop)
+    assert queue.stats() == EMPTY

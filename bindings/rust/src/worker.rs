@@ -107,7 +107,7 @@ async fn handle<E: Display, F: Future<Output = Result<(), E>>>(
 ) {
     let attempt = async {
         let handling = pin!(async { handler(job.clone()).await });
-        match select(run(worker.interrupted(&job.job)), handling).await {
+        match select(run(worker.cancellation(&job.job)), handling).await {
             // The worker has chosen the outcome itself.
             Either::Left(_) => JobOutcome::Released,
             Either::Right((Ok(()), _)) => JobOutcome::Done,

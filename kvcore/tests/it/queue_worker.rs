@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use kvcore::api::JobOutcome::{Done, Failed};
-use kvcore::api::{Bytes, Client, Job, Kind, Op, Permission, Worker, WorkerOptions, limits};
+use kvcore::api::{
+    Bytes, ClaimOptions, Client, Job, Kind, Op, Permission, Worker, WorkerOptions, limits,
+};
 
 use crate::cluster::{
     Cluster, HOUR, TIMEOUT, assert_fails, block_on, eventually, long_timeout, thin_client,
@@ -67,6 +69,73 @@ fn a_handler_that_exceeds_its_time_limit_fails_and_keeps_its_slot() {
     worker.finish(&job, Done);
     assert_ne!(next(&worker).id(), job.id());
     assert!(wait(&client.dead_jobs(MAIL, 1, long_timeout()))[0].error.contains("time limit"));
+    cluster.close();
+}
+
+#[test]
+fn a_hung_job_is_retried_once_and_done_when_its_handler_returns() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin_client(&cluster);
+    fill(&client, MAIL, 1);
+    let worker = start(&client, &[MAIL], |it| {
+        (it.time_limit, it.backoff, it.concurrency) = (Duration::from_millis(100), NOW, 4)
+    });
+    let [first, second] = [(); 2].map(|()| next(&worker));
+    assert_eq!((second.id(), second.attempts()), (first.id(), 2));
+    let healthy = worker.next();
+    assert!(healthy.wait_for(Duration::from_secs(1)).is_none(), "it was started a third time");
+    assert_eq!(counts(&client), [0, 0, 1, 0]);
+    worker.finish(&second, Done);
+    eventually("it is acknowledged", || counts(&client) == [0; 4]);
+    cluster.close();
+}
+
+#[test]
+fn a_hung_job_does_not_take_the_last_slot() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin_client(&cluster);
+    fill(&client, MAIL, 1);
+    let worker = start(&client, &[MAIL], |it| {
+        (it.time_limit, it.backoff) = (Duration::from_millis(100), NOW);
+        (it.concurrency, it.max_attempts) = (2, 3);
+    });
+    let _hung = next(&worker);
+    eventually("it is dead", || counts(&client) == [0, 0, 0, 1]);
+    assert!(wait(&client.dead_jobs(MAIL, 1, long_timeout()))[0].error.contains("earlier attempt"));
+    assert_eq!(enqueue(&client, NOW), next(&worker).id());
+    cluster.close();
+}
+
+#[test]
+fn a_late_handler_that_has_seen_its_job_lost_has_failed() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin_client(&cluster);
+    let worker = start(&client, &[MAIL], |it| {
+        (it.time_limit, it.max_attempts) = (Duration::from_millis(200), 1)
+    });
+    let notices: [fn(&Job); 2] =
+        [|job| wait(&job.lost()), |job| eventually("it is lost", || job.is_lost())];
+    for (dead, notice) in (1..).zip(notices) {
+        fill(&client, MAIL, 1);
+        let job = next(&worker);
+        notice(&job);
+        worker.finish(&job, Done);
+        eventually("it is dead", || counts(&client) == [0, 0, 0, dead]);
+    }
+    cluster.close();
+}
+
+#[test]
+fn expired_claims_get_the_backoff_without_using_an_attempt() {
+    let cluster = Cluster::start(1, 4, false);
+    let (client, crashing) = (thin_client(&cluster), thin_client(&cluster));
+    fill(&client, MAIL, 3);
+    let mut options = ClaimOptions::default();
+    (options.ttl, options.manual_renewal) = (Duration::from_secs(1), true);
+    let _held = [(); 3].map(|()| wait(&crashing.claim(MAIL, options)).unwrap());
+    eventually("they have expired", || counts(&client) == [3, 0, 0, 0]);
+    let _worker = start(&client, &[MAIL], |it| (it.backoff, it.max_attempts) = (HOUR, 2));
+    eventually("they wait", || counts(&client) == [0, 3, 0, 0]);
     cluster.close();
 }
 

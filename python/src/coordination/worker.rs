@@ -67,7 +67,7 @@ impl Worker {
     fn interrupted<'py>(&self, py: Python<'py>, job: &Job) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let job = raise(py, job.core())?;
-            self.client.run(py, move || self.worker.interrupted(&job), plain_object)
+            self.client.run(py, move || self.worker.cancellation(&job), plain_object)
         })
     }
 

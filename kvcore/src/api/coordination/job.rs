@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::OptionFuture;
 
 use super::handle::Handle;
 use crate::api::client::Client;
@@ -23,7 +24,7 @@ pub struct Job {
     value: Bytes,
     pub(super) handle: Arc<Handle<client::Job>>,
     /// For the job of a worker.
-    pub(super) run: Option<Arc<Handle<Run>>>,
+    run: Option<Arc<Handle<Run>>>,
 }
 
 impl Job {
@@ -99,14 +100,32 @@ impl Job {
     }
 
     /// Whether the claim may have ended: it was not renewed for a whole TTL, the job was acknowledged, retried or deleted,
-    /// or its client is closed.
+    /// or its client is closed. Also true once a worker's handler has exceeded its time limit.
     pub fn is_lost(&self) -> bool {
+        self.is_claim_lost() || self.run().is_some_and(Run::is_interrupted)
+    }
+
+    pub(super) fn run(&self) -> Option<&Run> {
+        self.run.as_ref()?.get()
+    }
+
+    pub(super) fn is_claim_lost(&self) -> bool {
         self.handle.opened().map_or(true, |job| job.holder.is_lost())
     }
 
     /// Completes when [`is_lost`](Job::is_lost) becomes true.
     pub fn lost(&self) -> Op<()> {
-        self.handle.signal(|job| job.holder.lost())
+        let interrupted = self.run().map(Run::interrupted);
+        self.handle.signal(|job| {
+            let (lost, interrupted) = (job.holder.lost(), OptionFuture::from(interrupted));
+            async move {
+                tokio::select! {
+                    biased;
+                    () = lost => {}
+                    Some(true) = interrupted => {}
+                }
+            }
+        })
     }
 
     /// For the scoped blocks of bindings, such as Python's `with`: whether the attempt was ended or found lost.

@@ -10,7 +10,7 @@ use super::job::Job;
 use crate::api::client::Client;
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::enter;
-use crate::client::{self, Run};
+use crate::client;
 use crate::types::consumer::{JobOutcome, WorkerOptions};
 use crate::types::{Error, Kind, Result};
 
@@ -60,11 +60,11 @@ impl Worker {
     }
 
     /// Reports that a job's handler has returned, which frees its slot. The outcome is stored in the background, unless the
-    /// handler has ended the job itself or was [interrupted](Worker::interrupted). A [lost](Job::is_lost) job is not
-    /// acknowledged, because its handler may have returned early. Does not block.
+    /// handler has ended the job itself. The job is not acknowledged if its claim is lost, or if [`interrupted`](Worker::interrupted)
+    /// or [`Job::is_lost`] has reported its time limit, because the handler may have returned early. Does not block.
     pub fn finish(&self, job: &Job, outcome: JobOutcome) {
-        if let Some(run) = run_of(job) {
-            let may_be_incomplete = outcome == JobOutcome::Done && job.is_lost();
+        if let Some(run) = job.run() {
+            let may_be_incomplete = outcome == JobOutcome::Done && job.is_claim_lost();
             run.finish(if may_be_incomplete { JobOutcome::Released } else { outcome });
         }
     }
@@ -75,8 +75,18 @@ impl Worker {
     /// # Errors
     /// As [`next`](Worker::next).
     pub fn interrupted(&self, job: &Job) -> Op<bool> {
-        match run_of(job) {
+        match job.run() {
             Some(run) => self.0.client.start(|_| run.interrupted().map(Ok)),
+            None => Op::ready(Ok(false)),
+        }
+    }
+
+    /// As [`interrupted`](Worker::interrupted), for bindings that know whether the cancellation has reached the handler. They
+    /// report [`JobOutcome::Released`] if so, and the job of a handler that has completed first is acknowledged.
+    #[doc(hidden)]
+    pub fn cancellation(&self, job: &Job) -> Op<bool> {
+        match job.run() {
+            Some(run) => self.0.client.start(|_| run.cancelled().map(Ok)),
             None => Op::ready(Ok(false)),
         }
     }
@@ -104,10 +114,6 @@ impl Worker {
     fn shared(&self) -> Result<Arc<client::Worker>> {
         self.0.opened().map(|owner| owner.0.clone())
     }
-}
-
-fn run_of(job: &Job) -> Option<&Run> {
-    job.run.as_ref()?.get()
 }
 
 impl std::fmt::Debug for Worker {

@@ -144,7 +144,7 @@ impl Client {
     }
 
     /// Sends one request for up to `count` jobs. If it claims some but none can be used, it fails with `NotFound` for a
-    /// deleted job or `Conflict` for an expired claim.
+    /// deleted or postponed job, or `Conflict` for an expired claim.
     pub(super) async fn claim_once(
         &self,
         queue: &Bytes,
@@ -199,6 +199,7 @@ impl Client {
     ) -> Result<Job> {
         let ClaimOptions { ttl, max_attempts, manual_renewal, .. } = options;
         let message::ClaimedJob { id, revision, attempts, mut value, value_omitted, .. } = job;
+        let (after_expiry, random) = (job.after_expiry, self.env.entropy.next_u64());
         let claim = Claim {
             queue: queue.clone(),
             id: JobId::parse(&id)?,
@@ -211,6 +212,16 @@ impl Client {
                 self.spawn_release(claim.clone(), timeout);
             }
         };
+        let delay = options.delay_after(attempts.saturating_sub(1), random);
+        if job.needs_backoff && delay.as_millis() > 0 {
+            // The jitter separates the jobs of a consumer that has crashed, one of which may be the cause.
+            match self.postpone(&claim, delay, timeout).boxed().await {
+                Ok(()) => return Err(Error::new(Kind::NotFound, "the job was postponed")),
+                // Running it frees space.
+                Err(error) if error.kind() == Kind::StorageFull => {}
+                Err(error) => return Err(error).inspect_err(release),
+            }
+        }
         if value_omitted {
             let found = self.get(claim.id.value_key(queue), Freshness::default(), timeout).boxed();
             value = found.await.inspect_err(release)?.value.map(|it| it.0);
@@ -230,8 +241,8 @@ impl Client {
             self.renew_claim(&claim, ttl, timeout).boxed().await.inspect_err(release)?;
             sent = now;
         }
-        let backoff = options.delay_after(attempts, self.env.entropy.next_u64());
+        let backoff = options.delay_after(attempts, random);
         let holder = self.start_holder(Resource::Job(claim.clone(), backoff), ttl, renewal, sent);
-        Ok(Job { claim, value, backoff, holder: Arc::new(holder) })
+        Ok(Job { claim, value, backoff, after_expiry, holder: Arc::new(holder) })
     }
 }

@@ -44,9 +44,7 @@ impl Client {
                 return self.commit_fenced(None, part, Some(fence), timeout).await.map(drop);
             }
             JobOutcome::Failed(_) => schedule(fence.key.clone(), claim.attempts, delay)?,
-            JobOutcome::Released => {
-                schedule(fence.key.clone(), claim.attempts.saturating_sub(1), Duration::ZERO)?
-            }
+            JobOutcome::Released => return self.postpone(claim, Duration::ZERO, timeout).await,
         };
         match outcome {
             JobOutcome::Failed(error) if claim.last => {
@@ -54,6 +52,17 @@ impl Client {
             }
             _ => self.write(write, Some(fence), None, timeout).await.map(drop),
         }
+    }
+
+    /// Makes a job ready after `delay`, without using up an attempt.
+    pub(super) async fn postpone(
+        &self,
+        claim: &Claim,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<()> {
+        let write = schedule(claim.fence().key, claim.attempts.saturating_sub(1), delay)?;
+        self.write(write, Some(claim.fence()), None, timeout).await.map(drop)
     }
 
     async fn move_to_dead(&self, claim: &Claim, error: &str, timeout: Duration) -> Result<()> {

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::client::kv::scan::{Query, Scan, key_after, prefix_end};
 use crate::client::operations::{Client, unexpected};
+use crate::client::retry;
 use crate::rpc::convert;
 use crate::rpc::message::{self, coordinate::Step, executed};
 use crate::types::consumer::decode_dead_letter;
@@ -124,7 +125,12 @@ impl Client {
         let step =
             Step::InspectQueue(message::InspectQueue { queue: queue.clone(), dead, wait_ms });
         let (execute, timeout) = (convert::coordinate(step).into(), timeout.saturating_add(wait));
-        match self.execute(partition, execute, Freshness::default(), timeout).await?.result {
+        let executed = retry::run(timeout, self.env.entropy.next_u64(), |remaining| {
+            // The leader waits for at most half of an attempt's timeout.
+            let execute = message::Execute::clone(&execute);
+            self.send_once(partition, execute, Freshness::default(), remaining.max(2 * wait))
+        });
+        match executed.await?.result {
             Some(executed::Result::Queue(inspected)) => Ok(inspected),
             _ => Err(unexpected()),
         }

@@ -18,6 +18,8 @@ pub struct Job {
     pub value: Bytes,
     /// The delay if this attempt fails.
     pub backoff: Duration,
+    /// Whether the previous claim is known to have expired.
+    pub(super) after_expiry: bool,
     /// Renews the claim.
     pub holder: Arc<Holder>,
 }

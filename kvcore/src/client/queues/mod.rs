@@ -5,6 +5,7 @@
 //! - `claim_callers` reuses cancelled claims, and `unfinished` finds jobs that a consumer has not ended.
 //! - `inspect` counts and lists, and `dead` requeues and deletes. `warnings` reports failures.
 //! - `worker` hands jobs to a program's handlers, and `worker_loop` claims them and stores their outcomes.
+//! - `run` follows one handler, and `last_attempts` isolates a job that may end the process.
 
 mod claim;
 pub(super) mod claim_callers;
@@ -14,6 +15,8 @@ mod end;
 mod enqueue;
 mod inspect;
 pub(super) mod job;
+mod last_attempts;
+pub(super) mod run;
 pub(super) mod unfinished;
 mod warnings;
 pub(super) mod worker;

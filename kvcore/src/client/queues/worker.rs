@@ -1,27 +1,27 @@
-//! A worker's interface to the program: the jobs to run, their outcomes, and stopping.
+//! A worker's interface to the program: the jobs to run, and stopping.
 //!
 //! Invariant: a job holds one of `concurrency` slots from before its claim until its handler returns, even after its time
 //! limit. So the worker claims no job that it cannot run at once.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, watch};
 
 use super::job::Job;
+use super::last_attempts::LastAttempts;
+use super::run::{Interrupted, Run};
 use crate::client::operations::Client;
-use crate::types::consumer::{JobOutcome, WorkerOptions, error_text};
+use crate::types::consumer::WorkerOptions;
 use crate::types::queue::queue_prefix;
 use crate::types::{Error, Kind, Result};
 
 const MAX_QUEUES: usize = 64;
-/// A renewal can see the claim gone before the handler's own acknowledgement returns. This is the wait for that reply.
-const ACK_REPLY_WAIT: Duration = Duration::from_secs(1);
-const LOST: &str = "the claim was lost before the handler returned";
 
 /// A worker only moves forward through these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,32 +47,12 @@ pub struct Worker {
     /// The jobs that the program has yet to take. `available` has a permit for each, and is closed by a stop.
     claimed: Mutex<VecDeque<(Job, Run)>>,
     available: Semaphore,
-    /// The slots of interrupted handlers, which are alive until those return.
-    interrupted: Mutex<Vec<Weak<OwnedSemaphorePermit>>>,
+    pub(super) interrupted: Interrupted,
+    pub(super) last_attempts: LastAttempts,
+    /// How many of the queues have no ready job.
+    pub(super) idle_queues: AtomicUsize,
     stage: watch::Sender<Stage>,
     error: Mutex<Option<Error>>,
-}
-
-/// One run of a handler. Dropping it unfinished fails the attempt.
-pub struct Run {
-    pending: Mutex<Option<(Arc<OwnedSemaphorePermit>, oneshot::Sender<JobOutcome>)>>,
-    interrupted: watch::Receiver<bool>,
-}
-
-impl Run {
-    /// Reports that the handler has returned. Only the first call counts.
-    pub fn finish(&self, outcome: JobOutcome) {
-        if let Some((slot, sender)) = self.pending.lock().take() {
-            drop(slot);
-            drop(sender.send(outcome));
-        }
-    }
-
-    /// True if the worker gives up on the handler, and false if it finishes first.
-    pub fn interrupted(&self) -> impl Future<Output = bool> + use<> {
-        let mut interrupted = self.interrupted.clone();
-        async move { interrupted.wait_for(|it| *it).await.is_ok() }
-    }
 }
 
 /// Marks the worker as stopped when its task ends, also if that is aborted.
@@ -118,7 +98,9 @@ impl Worker {
             claimed: Mutex::default(),
             available: Semaphore::new(0),
             stage: watch::Sender::new(Stage::Running),
-            interrupted: Mutex::default(),
+            interrupted: Interrupted::default(),
+            last_attempts: LastAttempts::default(),
+            idle_queues: AtomicUsize::default(),
             error: Mutex::default(),
         });
         let task = Task(worker.clone());
@@ -171,11 +153,13 @@ impl Worker {
         *self.stage.borrow() == Stage::Running
     }
 
-    /// Whether each slot belongs to a handler that was interrupted and has not returned. To be called regularly.
-    pub(super) fn is_blocked(&self) -> bool {
-        let mut slots = self.interrupted.lock();
-        slots.retain(|slot| slot.strong_count() > 0);
-        slots.len() >= self.options.concurrency as usize
+    /// Queues a job for the program, unless the worker is stopping.
+    pub(super) fn offer(&self, job: Job, run: Run) {
+        let mut claimed = self.claimed.lock();
+        if !self.available.is_closed() {
+            claimed.push_back((job, run));
+            self.available.add_permits(1);
+        }
     }
 
     pub(super) async fn reached(&self, stage: Stage) {
@@ -186,81 +170,5 @@ impl Worker {
         self.stage.send_modify(|stage| *stage = to.max(*stage));
         self.available.close();
         self.claimed.lock().clear();
-    }
-
-    /// Offers a job to the program. The future gives the outcome to store, unless the handler has stored one itself.
-    pub(super) fn deliver(
-        &self,
-        job: Job,
-        slot: OwnedSemaphorePermit,
-    ) -> impl Future<Output = Option<(Job, JobOutcome)>> {
-        let ((sender, finished), (interrupt, interrupted)) =
-            (oneshot::channel(), watch::channel(false));
-        let slot = Arc::new(slot);
-        let weak_slot = Arc::downgrade(&slot);
-        let run = Run { pending: Mutex::new(Some((slot, sender))), interrupted };
-        let mut claimed = self.claimed.lock();
-        if !self.available.is_closed() {
-            claimed.push_back((job.clone(), run));
-            self.available.add_permits(1);
-        }
-        async move {
-            let limit = self.options.time_limit;
-            let (outcome, returned) = tokio::select! {
-                biased;
-                outcome = finished => match outcome {
-                    Ok(outcome) => (outcome, true),
-                    Err(_) if !self.is_running() => (JobOutcome::Released, false),
-                    Err(_) => (JobOutcome::Failed("the handler ended without a result".into()), false),
-                },
-                () = self.reached(Stage::Releasing) => (JobOutcome::Released, false),
-                () = claim_revoked(&job) => (JobOutcome::Released, false),
-                () = tokio::time::sleep(limit) => {
-                    (JobOutcome::Failed(format!("the handler exceeded its time limit of {limit:?}")), false)
-                }
-            };
-            let ended = job.holder.was_ended_by_holder();
-            let was_lost = job.holder.detach().is_zero()
-                && job.holder.outcome().is_none()
-                && !*self.client.background.closing.borrow();
-            let is_unused = !returned && job.holder.is_undelivered();
-            let outcome = if is_unused { JobOutcome::Released } else { outcome };
-            interrupt.send_replace(!returned);
-            if !returned {
-                self.interrupted.lock().push(weak_slot);
-            }
-            let warn =
-                |message: &str| self.client.warn_of_job(&job.claim, format_args!("{message}"));
-            match &outcome {
-                JobOutcome::Failed(error) if !(returned && self.options.caller_logs_errors) => {
-                    warn(&format!("failed: {}", error_text(error)));
-                }
-                _ if outcome != JobOutcome::Released || ended || job.holder.is_undelivered() => {}
-                _ if was_lost => warn(&format!("failed: {LOST}")),
-                _ if !returned => warn(
-                    "the worker stopped before the handler returned, so the job will run again; see stop_timeout",
-                ),
-                _ => {}
-            }
-            let outcome = match outcome {
-                // The attempt counts, as it does if the claim expires before this is stored.
-                JobOutcome::Released if was_lost => JobOutcome::Failed(LOST.into()),
-                outcome => outcome,
-            };
-            // The handler may have tried to end the job without reaching the store.
-            let (outcome, delay) = job.holder.outcome().unwrap_or((outcome, None));
-            (!ended).then(|| (Job { backoff: delay.unwrap_or(job.backoff), ..job }, outcome))
-        }
-    }
-}
-
-/// Completes if a job's claim is lost, unless its handler has ended it.
-async fn claim_revoked(Job { holder, .. }: &Job) {
-    holder.lost().await;
-    if !holder.is_overdue() {
-        tokio::time::sleep(ACK_REPLY_WAIT).await;
-    }
-    if holder.was_ended_by_holder() || holder.outcome().is_some() {
-        std::future::pending().await
     }
 }

@@ -1,5 +1,6 @@
 //! A worker's task. For each queue it claims jobs for the free slots and stores their outcomes, both in batches.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::claim::WAIT;
 use super::job::Job;
+use super::last_attempts::Admitted;
 use super::worker::{Stage, Worker, closed};
 use crate::types::consumer::JobOutcome;
 use crate::types::queue::{CLAIMED_JOBS, queue_label};
@@ -23,6 +25,10 @@ const BATCH_WAIT: Duration = Duration::from_millis(1);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The minimum time between polls, because nodes of older versions answer without waiting.
 const POLL: Duration = Duration::from_millis(50);
+/// How long a request waits for a ready job without claiming it.
+const IDLE_WAIT: Duration = Duration::from_secs(10);
+/// How long a job is postponed if it may not run beside the worker's other last attempts.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
 /// How long a stopping worker waits for a claim in flight, in order to release its jobs.
 const FINAL_CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the worker tries to store outcomes after the stop timeout.
@@ -32,7 +38,23 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the worker checks whether interrupted handlers block it.
 const BLOCKED_CHECK: Duration = Duration::from_secs(3);
 
-type Claimed = Vec<(Job, OwnedSemaphorePermit)>;
+type Claimed<'a> = Vec<(Job, OwnedSemaphorePermit, Option<Admitted<'a>>)>;
+
+/// Counts a queue as having no ready job.
+struct Idle<'a>(&'a AtomicUsize);
+
+impl Idle<'_> {
+    fn new(count: &AtomicUsize) -> Idle<'_> {
+        count.fetch_add(1, Ordering::Relaxed);
+        Idle(count)
+    }
+}
+
+impl Drop for Idle<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
 
 /// Whether retrying cannot help.
 fn is_permanent(error: &Error) -> bool {
@@ -70,7 +92,8 @@ impl Worker {
         let mut checks = 0;
         loop {
             sleep(BLOCKED_CHECK).await;
-            checks = if self.is_blocked() { checks + 1 } else { 0 };
+            let is_blocked = self.interrupted.jobs().len() >= self.options.concurrency as usize;
+            checks = if is_blocked { checks + 1 } else { 0 };
             if checks % (WARNING_INTERVAL.as_secs() / BLOCKED_CHECK.as_secs()) == 2 {
                 self.warn("the worker runs no jobs, because all its handlers have lost theirs and do not return; restart it, and give their calls timeouts");
             }
@@ -112,7 +135,9 @@ impl Worker {
                 }
                 jobs = &mut claiming, if !claiming.is_terminated() => {
                     let count = jobs.len();
-                    running.extend(jobs.into_iter().map(|(job, slot)| self.deliver(job, slot)));
+                    running.extend(jobs.into_iter().map(|(job, slot, admitted)| {
+                        self.deliver(job, slot).inspect(move |_| drop(admitted))
+                    }));
                     let quick = running.by_ref().take(count).take_until(sleep(BATCH_WAIT));
                     finished.extend(quick.collect::<Vec<_>>().await.into_iter().flatten());
                 }
@@ -122,7 +147,7 @@ impl Worker {
     }
 
     /// Claims at least one job, retrying during outages. Returns none if the worker stops.
-    async fn claim(&self, queue: &Bytes) -> Claimed {
+    async fn claim(&self, queue: &Bytes) -> Claimed<'_> {
         let (mut is_idle, mut warned) = (false, None::<Instant>);
         while self.is_running() {
             match self.try_claim(queue, is_idle).await {
@@ -154,14 +179,16 @@ impl Worker {
         Vec::new()
     }
 
-    async fn try_claim(&self, queue: &Bytes, is_idle: bool) -> Result<Claimed> {
+    async fn try_claim(&self, queue: &Bytes, is_idle: bool) -> Result<Claimed<'_>> {
         // A claim that waits holds its slots, which the other queues need.
         let shares_slots = self.queues.len() > 1;
         let first_slot = async {
             if shares_slots && is_idle && !self.has_ready_job(queue).await? {
                 return Ok(None);
             }
-            Ok::<_, Error>(self.slots.clone().acquire_owned().await.ok())
+            let slot = self.slots.clone().acquire_owned().await.ok();
+            self.last_attempts.allow_claims().await;
+            Ok::<_, Error>(slot)
         };
         let first = tokio::select! {
             biased;
@@ -170,23 +197,43 @@ impl Worker {
         };
         let Some(first) = first else { return Ok(Vec::new()) };
         let free = std::iter::from_fn(|| self.slots.clone().try_acquire_owned().ok());
-        let share = (self.options.concurrency as usize).div_ceil(self.queues.len());
+        let busy = self.queues.len().saturating_sub(self.idle_queues.load(Ordering::Relaxed));
+        let share = (self.options.concurrency as usize).div_ceil(busy.max(1));
         let slots =
             Vec::from_iter([first].into_iter().chain(free).take(share.min(CLAIMED_JOBS.into())));
         let (count, wait) = (slots.len() as u16, if shares_slots { Duration::ZERO } else { WAIT });
-        tokio::select! {
+        let jobs = tokio::select! {
             biased;
-            jobs = self.client.claim_once(queue, self.options.claim(), count, wait, self.timeout) => {
-                Ok(jobs?.into_iter().zip(slots).collect())
+            jobs = self.client.claim_once(queue, self.options.claim(), count, wait, self.timeout) => jobs?,
+            () = self.reached(Stage::Stopping).then(|()| sleep(FINAL_CLAIM_TIMEOUT)) => Vec::new(),
+        };
+        let (mut claimed, mut postponed) = (Vec::new(), Vec::new());
+        for (job, slot) in jobs.into_iter().zip(slots) {
+            match self.last_attempts.admit(&job, self.options.ttl) {
+                Some(admitted) => claimed.push((job, slot, Some(admitted))),
+                None => postponed.push(self.postpone(job).map(|job| Some((job?, slot, None)))),
             }
-            () = self.reached(Stage::Stopping).then(|()| sleep(FINAL_CLAIM_TIMEOUT)) => Ok(Vec::new()),
         }
+        // Before any handler starts, since one may end the process.
+        claimed.extend(join_all(postponed).await.into_iter().flatten());
+        Ok(claimed)
+    }
+
+    /// Returns the job if it has to run now, because a node that is low on space lets it only expire or be acknowledged.
+    async fn postpone(&self, job: Job) -> Option<Job> {
+        match self.client.postpone(&job.claim, POSTPONEMENT, self.timeout).await {
+            Ok(()) => _ = job.holder.detach(),
+            Err(error) if error.kind() == Kind::StorageFull => return Some(job),
+            // Dropping the job releases it.
+            Err(_) => {}
+        }
+        None
     }
 
     /// Waits for a ready job for a limited time, without claiming it.
     async fn has_ready_job(&self, queue: &Bytes) -> Result<bool> {
-        let started = Instant::now();
-        let ready = self.client.inspect_queue(queue, 0, WAIT, self.timeout).await?.ready > 0;
+        let (started, _idle) = (Instant::now(), Idle::new(&self.idle_queues));
+        let ready = self.client.inspect_queue(queue, 0, IDLE_WAIT, self.timeout).await?.ready > 0;
         if !ready {
             sleep_until(started + POLL).await;
         }
