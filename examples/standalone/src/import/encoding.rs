@@ -11,7 +11,7 @@ use super::options::{Action, Options};
 
 const DECODE_BYTES: usize = 64 * 1024;
 
-/// Signatures that no text in UTF-8 or UTF-16 begins with.
+/// Signatures that no text in UTF-8 or UTF-16 begins with. The first two are byte order marks.
 const UNREADABLE: [(&[u8], &str); 5] = [
     (b"\xff\xfe\0\0", "the file is UTF-32; convert it to UTF-8"),
     (b"\0\0\xfe\xff", "the file is UTF-32; convert it to UTF-8"),
@@ -50,6 +50,21 @@ pub fn open<'a>(mut raw: Input<'a>, options: &Options) -> Result<Input<'a>> {
         input.newline = b'\r';
     }
     Ok(input)
+}
+
+/// The input converted from `encoding`, or from that of its byte order mark, to UTF-8 without such a mark.
+///
+/// # Errors
+/// As [`open`]. Reading fails at a malformed sequence.
+pub fn decode<'a>(reader: impl Read + 'a, encoding: &'static Encoding) -> Result<impl Read + 'a> {
+    let mut raw = Input::new(reader);
+    let head = raw.peek(1)?;
+    if let Some((_, cause)) = UNREADABLE.iter().take(2).find(|(start, _)| head.starts_with(start)) {
+        return Err(invalid(cause, 1));
+    }
+    let (encoding, bom_bytes) = Encoding::for_bom(head).unwrap_or((encoding, 0));
+    raw.consume(bom_bytes);
+    Ok(Decoding::new(raw, encoding))
 }
 
 /// The byte order in which a line is mostly ASCII and has a separator.

@@ -26,8 +26,10 @@ use kvcore::api::{Error, Kind, Result};
 use serde::Serialize;
 
 use self::detect::Layout;
+pub use self::encoding::decode;
 use self::input::Input;
-pub use self::options::Options;
+pub use self::input::read_error;
+pub use self::options::{Options, encoding as parse_encoding};
 use crate::codec::Record;
 
 /// Takes the results of parsing, in input order.

@@ -92,7 +92,11 @@ impl Options {
     }
 }
 
-fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
+/// Parses the value of `--encoding`.
+///
+/// # Errors
+/// For an unknown name.
+pub fn encoding(label: &str) -> Result<&'static Encoding, &'static str> {
     Encoding::for_label_no_replacement(label.as_bytes())
         .ok_or("unknown encoding; examples are utf-8, utf-16le, windows-1252 and shift_jis")
 }

@@ -176,6 +176,33 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
 }
 
 #[test]
+fn lines_are_decoded_only_on_request() {
+    let env = TestEnv::new();
+    let cluster = start(&env);
+    let put = |flags: &[&str], input: &[u8]| {
+        spawn(&cluster, &[&["queue", "put", "mail", "--lines"], flags].concat())
+            .finish(input.into())
+    };
+    let next = || queue(&cluster, "run", &["--", "cat"]).ok();
+    let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    for (flag, input) in [
+        ("--encoding=utf-8", "\u{feff}é\r\nb".into()),
+        ("--encoding=utf-8", utf16("\u{feff}é\r\nb\r\n")),
+        ("--encoding=utf-16le", utf16("é\nb")),
+        ("--encoding=windows-1252", b"\xe9\nb\n".to_vec()),
+    ] {
+        assert_eq!(put(&[flag], &input).ok().lines().count(), 2);
+        assert_eq!([next(), next()], ["é", "b"]);
+    }
+    let raw = put(&[], "\u{feff}é\n".as_bytes());
+    assert!(raw.code == Some(0) && raw.stderr.contains("--encoding utf-8"), "{raw:?}");
+    assert_eq!(next(), "\u{feff}é");
+    let wrong = put(&["--encoding=utf-8"], b"a\n\xe9\n");
+    assert!(wrong.code == Some(1) && wrong.stderr.contains("line=`2`"), "{wrong:?}");
+    assert_eq!(counts(&cluster), [1, 0, 0, 0]);
+}
+
+#[test]
 fn jobs_are_added_by_line_or_once_per_key() {
     let env = TestEnv::new();
     let cluster = start(&env);

@@ -144,7 +144,7 @@ pub struct Dead {
     /// Maximum number of jobs to print, 1 to 1000
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// Append the columns TIME and ERROR of the last attempt. Either is empty if unknown, as the error is after a crash
+    /// Append the columns TIME and ERROR of the last attempt. Either is empty if unknown
     #[arg(long)]
     errors: bool,
     /// Print one JSON object per line: id, attempts, value (value_base64 if it is not UTF-8), error, died_at_ms

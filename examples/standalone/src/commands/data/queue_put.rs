@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::time::Duration;
 
 use clap::Args;
+use encoding_rs::Encoding;
 use kvcore::api::{Bytes, CallOptions, DEDUP_WINDOW, Error, Result, limits};
 use serde_json::json;
 
@@ -13,6 +14,8 @@ use super::queue::print;
 use crate::args::endpoints::Target;
 use crate::args::seconds;
 use crate::bulk::sink::Sink;
+use crate::import;
+use crate::output::report;
 
 const BATCH_JOBS: usize = 1000;
 /// The size of the input buffer. It also bounds a batch, apart from its first line.
@@ -28,6 +31,9 @@ pub struct Put {
     /// In place of VALUE, add a job for each line of stdin that is not empty, without its LF or CRLF. After an error, the jobs whose ids were printed remain
     #[arg(long, conflicts_with_all = ["value", "key", "window"])]
     lines: bool,
+    /// Convert the lines from this encoding, such as utf-8, utf-16le or windows-1252, to UTF-8. A byte order mark overrides it, and is removed [default: keep the bytes]
+    #[arg(long, value_name = "NAME", requires = "lines", conflicts_with = "value", value_parser = import::parse_encoding)]
+    encoding: Option<&'static Encoding>,
     /// Time after which the job becomes ready
     #[arg(long, value_name = "DURATION", default_value = "0", value_parser = seconds::delay, allow_hyphen_values = true)]
     delay: Duration,
@@ -63,10 +69,24 @@ impl Put {
 
     fn put_lines(self) -> Result<()> {
         let ((client, _), name) = (self.target.connect()?, bytes(self.name));
-        let (mut input, mut added) = (BufReader::with_capacity(BUFFER_BYTES, io::stdin()), 0);
+        let reader: Box<dyn Read> = match self.encoding {
+            Some(encoding) => Box::new(import::decode(io::stdin(), encoding)?),
+            None => Box::new(io::stdin()),
+        };
+        let (mut input, mut added) = (BufReader::with_capacity(BUFFER_BYTES, reader), 0);
         loop {
             let partial = move |error: Error| error.with("jobs_added_before", added);
-            let (values, is_last) = batch(&mut input).map_err(|error| partial(error.into()))?;
+            let (values, is_last) =
+                batch(&mut input).map_err(import::read_error).map_err(partial)?;
+            if added == 0
+                && self.encoding.is_none()
+                && let Some((encoding, _)) = values.first().and_then(|it| Encoding::for_bom(it))
+            {
+                report::warn(&format!(
+                    "stdin begins with a byte order mark, and its bytes are added unchanged; use --encoding {} to read it as text",
+                    encoding.name().to_lowercase()
+                ));
+            }
             let ids = client.enqueue_many(name.clone(), values, self.delay, CallOptions::default());
             let ids = ids.wait().map_err(partial)?;
             added += ids.len();
