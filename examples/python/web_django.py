@@ -15,7 +15,11 @@ REQUESTS_PER_HOUR = int(os.environ.get("REQUESTS_PER_HOUR", "100"))
 
 settings.configure(
     CACHES={
-        "default": {"BACKEND": "distkv.contrib.django.Cache", "LOCATION": os.environ.get("LOCATION", "./web-data")}
+        "default": {
+            "BACKEND": "distkv.contrib.django.Cache",
+            "LOCATION": os.environ.get("LOCATION", "./web-data"),
+            "OPTIONS": {"max_size": "1GiB"},
+        }
     },
     SESSION_ENGINE="distkv.contrib.django",
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],

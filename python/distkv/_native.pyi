@@ -71,6 +71,7 @@ __all__ = [
     "restore",
     "run",
     "take_logs",
+    "size_bytes",
     "timeout_seconds",
     "to_bytes",
     "verify_backup",
@@ -196,6 +197,9 @@ def wait_for_logs() -> None:
 def print_logs(also_info: bool) -> None:
     """For the rest of this process, writes warnings to stderr from a thread that never takes the GIL."""
 
+def size_bytes(text: str) -> int | None:
+    """The bytes of a size such as "256MiB", or None for any other text."""
+
 def timeout_seconds(given: Duration | None) -> float | None:
     """Converts a `timeout` to seconds, for the waits that `distkv.aio` limits itself."""
 
@@ -319,6 +323,10 @@ class Client(MutableMapping[bytes, bytes]):
     """
     def _has_local_reads(self) -> bool:
         """Whether its node or shared store has `local_reads`."""
+    def _increment_within(self, key: _Bytes, by: int, before: _Bytes, after: _Bytes) -> int | None:
+        """Adds to the integer between `before` and `after` in a value. Returns the sum, or None if the key is absent."""
+    def _limit_cache(self, prefix: _Bytes, size: int, keep: Iterable[_Bytes]) -> None:
+        """Sets a size quota that evicts, except for the keys with a prefix in `keep`."""
     def put(
         self,
         key: _Bytes,

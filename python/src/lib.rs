@@ -57,6 +57,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<job::Job>()?;
     module.add_class::<opening::Awaited>()?;
     module.add_class::<gevent::Wakeups>()?;
+    module.add_function(wrap_pyfunction!(exports::size_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(exports::timeout_seconds, module)?)?;
     module.add_function(wrap_pyfunction!(exports::to_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(misuse::warn_of_deleting, module)?)?;

@@ -137,6 +137,15 @@ def test_sessions_never_fail_open(down):
                 call()
 
 
+def test_only_reading_a_cached_db_session_fails_open(down):
+    cache, key = django.Cache(down, {"OPTIONS": OPTIONS}), "django.contrib.sessions.cached_db" + "a" * 32
+    assert (key in cache, cache.get(key)) == (False, None)
+    cache.set(key, "from the database")
+    for call in (lambda: cache.set(key, "changed"), lambda: cache.delete(key)):
+        with pytest.raises(OUTAGE):
+            call()
+
+
 def test_other_errors_are_raised(db):
     with pytest.raises(distkv.TooLargeError):
         cachelib.Cache(db, fail_open=True).set("k", bytes(9 << 20))

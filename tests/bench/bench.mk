@@ -144,8 +144,9 @@ bench-local-reads: $(BINARY) ### compare three embedded nodes with and without l
 bench-service: build .venv/.plots ### run the README's configuration as six instances of four workers, beside etcd (ETCD_BIN or PATH) and Valkey (4 minutes)
 	$(ON_DISK) .venv/bin/python tests/bench/service.py
 
-bench-django: build ### compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
+bench-django: build ### compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 2 minutes)
 	$(ON_DISK) .venv/bin/python tests/bench/django_caches.py
+	$(ON_DISK) .venv/bin/python tests/bench/django_counter.py
 
 bench-celery: build ### compare Celery on distkv and on Valkey (valkey-server or redis-server on PATH; 5 minutes)
 	$(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py

@@ -1,4 +1,4 @@
-"""The circuit breaker of a cache with `fail_open`.
+"""The circuit breaker of a cache with `fail_open`, and of a Celery producer.
 
 After a call has failed, a thread probes the store until it answers. Meanwhile calls return their fallback at once.
 Such a thread also makes the first connection, which can take much longer than a call.
@@ -9,11 +9,12 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import ParamSpec, TypeVar
+from typing import NamedTuple, ParamSpec, TypeVar
 
 import distkv
 from distkv import _threads, _uwsgi
 
+from ._cache import CacheStore
 from ._member import wait_while
 from ._namespace import Namespace
 
@@ -27,66 +28,107 @@ _RETRY_SECONDS = 0.2
 _CONNECT_SECONDS = 5.0
 # How much longer than the slowest attempt the next may take. A greenlet stops running if its thread becomes idle.
 _STALL_SECONDS = 2.0
+_WARNING_SECONDS = 60.0
 
 # Django creates a cache for each thread, and they share a probe.
 _probes: "dict[Namespace, _Probe]" = {}
 # A forked child has none of the threads.
 os.register_at_fork(after_in_child=_probes.clear)
 _has_uwsgi_hook = False
+_reported_full: dict[Namespace, float] = {}
 
 _log = logging.getLogger("distkv.usage")
 
 
-class Breaker:
-    """Guards the calls to a store. Without one, it only makes them. If `raises`, an outage is a quick error."""
+class Policy(NamedTuple):
+    """How long calls wait for a probe, and what is logged when they start and stop skipping the store."""
 
-    def __init__(self, store: Namespace | None = None, *, raises: bool = False) -> None:
+    grace: float
+    skipping: str
+    recovered: str
+
+
+_CACHE = Policy(
+    _GRACE_SECONDS,
+    "the cache is unavailable, so reads miss and writes are dropped",
+    "the cache answers again; entries whose writes were dropped may be stale",
+)
+
+
+class Breaker:
+    """Guards the calls to a store. Without one, it only makes them. If it has a `name`, an outage is a quick error."""
+
+    def __init__(self, store: Namespace | None = None, name: str | None = None, policy: Policy = _CACHE) -> None:
         self._store = store
-        self._raises = raises
+        self._name = name
+        self._policy = policy
 
     def for_sessions(self) -> "Breaker":
-        return Breaker(self._store, raises=True)
+        return Breaker(self._store, "the session store")
 
-    def for_keys(self, keys: Iterable[object], session_prefix: str) -> "Breaker":
+    def for_keys(self, keys: Iterable[object], session_prefix: str | tuple[str, ...]) -> "Breaker":
         return self.for_sessions() if self._store and any(str(key).startswith(session_prefix) for key in keys) else self
+
+    def write(
+        self, fallback: _T, discard: Iterable[str], function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs
+    ) -> _T:
+        """As `call`, but a write that fails for lack of room is dropped too. The keys in `discard` are then deleted."""
+        if not isinstance(store := self._store, CacheStore) or self._name:
+            return self.call(fallback, function, *args, **kwargs)
+
+        def write() -> _T:
+            try:
+                return function(*args, **kwargs)
+            except (distkv.StorageFullError, distkv.TooLargeError) as error:
+                if isinstance(error, distkv.TooLargeError) and "size quota" not in str(error):
+                    raise
+                _report_full(store, str(error))
+            # Only a disk that has lost its reserve refuses deletes, which is like an outage.
+            with suppress(distkv.StorageFullError):
+                store.delete_many(discard)
+            return fallback
+
+        return self.call(fallback, write)
 
     def call(self, fallback: _T, function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         if (store := self._store) is None:
             return function(*args, **kwargs)
-        if probe := _outage(store):
+        if probe := _outage(store, self._policy):
             probe.report()
-            if self._raises:
-                raise distkv.UnavailableError(f"the session store is unavailable: {probe.cause}")
+            if self._name:
+                raise distkv.UnavailableError(f"{self._name} is unavailable: {probe.cause}")
             return fallback
         begun = time.monotonic()
         try:
             return function(*args, **kwargs)
         except _OUTAGE as error:
-            probe = _Probe(store, begun).start()
+            probe = _Probe(store, self._policy, begun).start()
             # No thread may run there, so calls skip the store until the probe counts as stalled.
             if _uwsgi.forks_workers():
                 _probes[store] = probe
                 _clear_in_uwsgi_workers()
             # Only the text: error reports collect a traceback's variables, which may hold a token.
             probe.cause = str(error)
-            probe.report()
-            if self._raises:
+            if self._policy is _CACHE:
+                probe.report()
+            if self._name:
                 raise
             return fallback
         except (Exception, KeyboardInterrupt, SystemExit):
             raise
         except BaseException:  # a deadline of gevent, which may always be shorter than the timeout
             if time.monotonic() - begun > _GRACE_SECONDS:
-                _Probe(store, begun).start()
+                _Probe(store, self._policy, begun).start()
             raise
 
 
 class _Probe:
     """Calls wait for it until `opens_at`, and then skip the store until it ends, or until `stalls_at`."""
 
-    def __init__(self, store: Namespace, begun: float, grace: float = _GRACE_SECONDS) -> None:
+    def __init__(self, store: Namespace, policy: Policy, begun: float, least_grace: float = 0) -> None:
         self._store = store
-        self._longest = grace
+        self._policy = policy
+        self._longest = grace = max(policy.grace, least_grace)
         self.cause = "it did not answer in time"
         self.reported = False
         self.opens_at = time.monotonic() + grace
@@ -118,7 +160,7 @@ class _Probe:
     def report(self) -> None:
         if not self.reported:
             self.reported = True
-            _log.warning("the cache is unavailable, so reads miss and writes are dropped: %s", self.cause)
+            _log.warning("%s: %s", self._policy.skipping, self.cause)
 
     def _run(self) -> None:
         # Any other error is no outage, and the next call will raise it.
@@ -126,7 +168,7 @@ class _Probe:
             while self.is_running() and not self._answers():
                 wait_while(self.is_running, _RETRY_SECONDS)
             if self.reported and self.is_running():
-                _log.warning("the cache answers again; entries whose writes were dropped may be stale")
+                _log.warning(self._policy.recovered)
         self.end()
 
     def _answers(self) -> bool:
@@ -141,6 +183,12 @@ class _Probe:
         return True
 
 
+def _report_full(store: Namespace, cause: str) -> None:
+    if (now := time.monotonic()) >= _reported_full.get(store, -_WARNING_SECONDS) + _WARNING_SECONDS:
+        _reported_full[store] = now
+        _log.warning("the cache is full, so new entries are dropped: %s", cause)
+
+
 def _clear_in_uwsgi_workers() -> None:
     global _has_uwsgi_hook
     if not _has_uwsgi_hook:
@@ -148,7 +196,7 @@ def _clear_in_uwsgi_workers() -> None:
         _uwsgi.in_each_worker(_probes.clear)
 
 
-def _outage(store: Namespace) -> _Probe | None:
+def _outage(store: Namespace, policy: Policy) -> _Probe | None:
     """The probe because of which a call should skip the store."""
     now, probe = time.monotonic(), _probes.get(store)
     if probe is None or now >= probe.stalls_at:
@@ -156,7 +204,7 @@ def _outage(store: Namespace) -> _Probe | None:
             stalled.end()
         if store.is_connected():
             return None
-        probe = _Probe(store, now, _CONNECT_SECONDS)
+        probe = _Probe(store, policy, now, _CONNECT_SECONDS)
         if stalled:
             probe.opens_at, probe.reported = now + _GRACE_SECONDS, stalled.reported
         probe = probe.start()

@@ -13,6 +13,7 @@ from ._member import Starter, is_member
 
 Location: TypeAlias = str | os.PathLike[str] | Sequence[str] | distkv.Client
 
+HASHED = b"%sha256:"
 _LONGEST_KEY = 1024
 # How long a thread waits for another one's connection before it tries too. Failures then do not queue up.
 _CONNECT_WAIT = 1.0
@@ -32,6 +33,11 @@ def unescape(segment: bytes) -> str:
     return segment.decode(errors="surrogatepass").replace("%2F", "/").replace("%25", "%")
 
 
+def namespace_prefix(adapter: str, name: str) -> bytes:
+    """The start of a namespace's keys."""
+    return b"%b/%b/" % (escape(adapter), escape(name))
+
+
 class Namespace:
     """The keys under `ADAPTER/NAME/`.
 
@@ -42,7 +48,7 @@ class Namespace:
     def __init__(self, location: Location, adapter: str, name: str, settings: Mapping[str, Any]) -> None:
         if not isinstance(name, str):
             raise TypeError(f"the key prefix must be str, not `{type(name).__name__}`")
-        self.prefix = b"%b/%b/" % (escape(adapter), escape(name))
+        self.prefix = namespace_prefix(adapter, name)
         self._location = tuple(location) if isinstance(location, list) else location
         self._settings = dict(settings)
         # It may hold a token, so it is never a local variable: error reports show those.
@@ -106,8 +112,12 @@ class Namespace:
         """The stored key for a framework's key. A long one is hashed, because a request may determine its length."""
         segment = escape(str(text))
         if len(segment) > _LONGEST_KEY:
-            segment = b"%sha256:" + hashlib.sha256(segment).hexdigest().encode()
+            segment = HASHED + hashlib.sha256(segment).hexdigest().encode()
         return self.prefix + segment
+
+    def key_prefix(self, text: str) -> bytes:
+        """The start of the stored keys for a framework's keys that start with this text, unless they are hashed."""
+        return self.prefix + escape(text)
 
     def modify(self, key: bytes, change: Callable[[bytes | None], bytes | None]) -> bool:
         """Atomically replaces a value, unless `change` returns None. The key keeps its TTL.

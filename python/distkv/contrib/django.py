@@ -9,24 +9,43 @@ import copy
 import logging
 import pickle
 from collections.abc import Iterable
+from importlib import import_module
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.apps import AppConfig, apps
+from django.conf import settings
 from django.contrib.sessions.backends import cache as cache_sessions
 from django.core.cache import caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
-from django.core.exceptions import ImproperlyConfigured
+from django.core.exceptions import AppRegistryNotReady, ImproperlyConfigured
+
+import distkv
 
 from ._breaker import Breaker
-from ._cache import CacheStore
+from ._cache import CacheStore, pickled_integer
+from ._glob import Glob, quote
+from ._lock import Lock
 from ._member import is_member
-from ._namespace import Location
+from ._namespace import Location, namespace_prefix
+from ._size import parse_size
 
 __all__ = ["Cache", "MemberConfig", "SessionStore"]
 
 # Of the keys of the session engines `cache` and `cached_db`.
 _SESSION_PREFIX = "django.contrib.sessions."
+_CACHED_DB_PREFIX = _SESSION_PREFIX + "cached_db"
+
+
+def _dumps(value: Any) -> bytes:
+    return pickled_integer(value) or pickle.dumps(value)
+
+
+def _made_prefix(cache: BaseCache, prefix: str) -> str | None:
+    """How the keys with a prefix start once a cache has made them. None if its KEY_FUNCTION hides the prefix."""
+    first, second = (str(cache.make_key(prefix + letter * 32)) for letter in "ab")
+    before, found, _ = first.partition(prefix + "a" * 32)
+    return before + prefix if prefix and found and second.startswith(before + prefix) else None
 
 
 class MemberConfig(AppConfig):
@@ -42,21 +61,32 @@ class MemberConfig(AppConfig):
 
 
 class Cache(BaseCache):
-    """Stores pickled values under `django/KEY_PREFIX/`. `OPTIONS` are `fail_open` and keywords of `distkv.connect`."""
+    """Stores pickled values under `django/KEY_PREFIX/`.
+
+    `OPTIONS` are `max_size`, `fail_open` and keywords of `distkv.connect`.
+    """
+
+    # The key of the `cached_db` session that the last read has missed. The engine then copies it from the database.
+    _missed_session: str | None = None
 
     def __init__(self, location: Location, params: dict[str, Any]) -> None:
         super().__init__(params)
         options = dict(params.get("OPTIONS", {}))
         fail_open = options.pop("fail_open", False)
         # Raised on first use: the report of an error in the constructor shows `params`, which may hold a token.
-        self._problem = ""
+        self._problem, max_size = "", None
+        try:
+            max_size = parse_size(options.pop("max_size", None))
+        except ValueError as error:
+            self._problem = str(error)
         if not location:
             self._problem = "the distkv cache needs a LOCATION: a directory or distkv://HOST:PORT"
         elif {"MAX_ENTRIES", "CULL_FREQUENCY"} & options.keys():
-            self._problem = "distkv evicts nothing: remove MAX_ENTRIES and CULL_FREQUENCY, and use TIMEOUT"
+            self._problem = "distkv evicts nothing by count: replace MAX_ENTRIES and CULL_FREQUENCY with max_size"
         elif not isinstance(fail_open, bool):
             self._problem = f"fail_open must be True or False, not `{type(fail_open).__name__}`"
         self._unchecked_store = CacheStore(location, "django", str(self.key_prefix), options)
+        self._unchecked_store.limit(max_size, self._session_prefixes)
         self._breaker = Breaker(self._unchecked_store if fail_open else None)
         if self._unchecked_store.started_member and apps.ready and not apps.is_installed(MemberConfig.name):
             logging.getLogger("distkv.usage").warning(
@@ -73,36 +103,70 @@ class Cache(BaseCache):
     def _guard(self, *keys: Any) -> Breaker:
         return self._breaker.for_keys(keys, _SESSION_PREFIX)
 
+    def _read_guard(self, key: Any) -> Breaker:
+        """The database has the sessions of `cached_db`, so their reads may fail open."""
+        return self._breaker if str(key).startswith(_CACHED_DB_PREFIX) else self._guard(key)
+
+    def _session_prefixes(self) -> set[str] | None:
+        """Those of the sessions that may be among this cache's keys. None until Django can load its session engine."""
+        found = {_made_prefix(self, _SESSION_PREFIX)}
+        if settings.configured:
+            try:
+                prefix = getattr(import_module(settings.SESSION_ENGINE).SessionStore, "cache_key_prefix", None)
+            except AppRegistryNotReady:
+                return None
+            cache = None if prefix is None else caches[settings.SESSION_CACHE_ALIAS]
+            if isinstance(cache, Cache) and cache._unchecked_store.prefix == self._unchecked_store.prefix:
+                if (made := _made_prefix(cache, str(prefix))) is None and prefix != _CACHED_DB_PREFIX:
+                    raise ImproperlyConfigured(
+                        "max_size could evict sessions, because their keys have no prefix of their own; "
+                        "name a cache with another KEY_PREFIX and without max_size in SESSION_CACHE_ALIAS"
+                    )
+                found.add(made)
+        return {prefix for prefix in found if prefix}
+
     def get_backend_timeout(self, timeout: float | None = DEFAULT_TIMEOUT) -> float | None:
         return self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._guard(key).call(None, self._store.get, self.make_and_validate_key(key, version))
+        name = self.make_and_validate_key(key, version)
+        stored = self._read_guard(key).call(None, self._store.get, name)
+        if str(key).startswith(_CACHED_DB_PREFIX):
+            self._missed_session = name if stored is None else None
         return default if stored is None else pickle.loads(stored)
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return self._guard(key).call(False, self._store.has, self.make_and_validate_key(key, version))
+        return self._read_guard(key).call(False, self._store.has, self.make_and_validate_key(key, version))
 
     def set(self, key: Any, value: Any, timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         name = self.make_and_validate_key(key, version)
-        self._guard(key).call(False, self._store.set, name, pickle.dumps(value), self.get_backend_timeout(timeout))
+        guard = self._guard(key)
+        if name == self._missed_session:
+            guard, self._missed_session = self._breaker, None
+        try:
+            guard.write(False, [name], self._store.set, name, _dumps(value), self.get_backend_timeout(timeout))
+        except (distkv.StorageFullError, distkv.TooLargeError):
+            # The engine only logs the error, and would then prefer the older session to that in the database.
+            if str(key).startswith(_CACHED_DB_PREFIX):
+                self._store.delete(name)
+            raise
 
     def add(self, key: Any, value: Any, timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version)
-        return self._guard(key).call(
-            False, self._store.add, name, pickle.dumps(value), self.get_backend_timeout(timeout)
+        return self._guard(key).write(
+            False, [], self._store.add, name, _dumps(value), self.get_backend_timeout(timeout)
         )
 
     def touch(self, key: Any, timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version)
-        return self._guard(key).call(False, self._store.touch, name, self.get_backend_timeout(timeout))
+        return self._guard(key).write(False, [name], self._store.touch, name, self.get_backend_timeout(timeout))
 
     def delete(self, key: Any, version: int | None = None) -> bool:
         return self._guard(key).call(False, self._store.delete, self.make_and_validate_key(key, version))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         name = self.make_and_validate_key(key, version)
-        total = self._guard(key).call(None, self._store.increment, name, delta, pickle.loads, pickle.dumps)
+        total = self._guard(key).write(None, [name], self._store.increment, name, delta, pickle.loads, _dumps)
         if total is None:
             raise ValueError(f"cannot increment {key!r}: it is not in the cache")
         return total
@@ -120,8 +184,8 @@ class Cache(BaseCache):
     def set_many(
         self, data: dict[Any, Any], timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        values = {self.make_and_validate_key(key, version): pickle.dumps(value) for key, value in data.items()}
-        done = self._guard(*data).call(False, self._store.set_many, values, self.get_backend_timeout(timeout))
+        values = {self.make_and_validate_key(key, version): _dumps(value) for key, value in data.items()}
+        done = self._guard(*data).write(False, values, self._store.set_many, values, self.get_backend_timeout(timeout))
         return [] if done else list(data)
 
     async def aset_many(
@@ -137,6 +201,44 @@ class Cache(BaseCache):
 
     def clear(self) -> None:
         self._store.clear()
+
+    def ttl(self, key: Any, version: int | None = None) -> int | None:
+        """The seconds until a key expires: 0 if it is absent, and None if it has no timeout."""
+        return self._guard(key).call(0, self._store.ttl, self.make_and_validate_key(key, version))
+
+    def keys(self, search: str, version: int | None = None) -> list[str]:
+        """The keys that match a Redis pattern, such as "user:*"."""
+        matching, start = self._store.matching(self._glob(search, self.key_prefix, version)), self.make_key("", version)
+        found: list[str] = self._guard(search).call([], list, matching)
+        return [name.removeprefix(start) for name in found]
+
+    def delete_pattern(
+        self, pattern: str, version: int | None = None, prefix: str | None = None, itersize: int | None = None
+    ) -> int:
+        """Deletes the matching keys, and returns their number. `prefix` replaces KEY_PREFIX. `itersize` is ignored."""
+        prefix = str(self.key_prefix if prefix is None else prefix)
+        store = copy.copy(self._store)
+        store.prefix = namespace_prefix("django", prefix)
+        return self._guard(pattern).call(0, store.delete_matching, self._glob(pattern, prefix, version))
+
+    def _glob(self, pattern: str, prefix: str, version: int | None) -> Glob:
+        version = self.version if version is None else version
+        return Glob(self.key_func(pattern, quote(str(prefix)), quote(str(version))))
+
+    def lock(
+        self,
+        key: Any,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        *,
+        thread_local: bool = True,
+    ) -> Lock:
+        """A lock with the interface of redis-py's. It is never evicted, and does not fail open. `sleep` is ignored."""
+        name = self.make_and_validate_key(key, version)
+        return Lock(self._store, name, timeout, blocking, blocking_timeout, thread_local)
 
 
 class SessionStore(cache_sessions.SessionStore):

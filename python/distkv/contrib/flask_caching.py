@@ -17,4 +17,7 @@ class Cache(cachelib.Cache, BaseCache):
     def factory(cls, app: Flask, config: dict[str, Any], args: list[Any], kwargs: dict[str, Any]) -> Self:
         if not (location := config.get("CACHE_DISTKV_LOCATION")):
             raise ValueError("set CACHE_DISTKV_LOCATION to a directory or distkv://HOST:PORT")
-        return cls(location, *args, **{"key_prefix": config.get("CACHE_KEY_PREFIX"), **kwargs})
+        cache = cls(location, *args, **{"key_prefix": config.get("CACHE_KEY_PREFIX"), **kwargs})
+        if session_prefix := app.config.get("SESSION_KEY_PREFIX"):
+            cache._session_prefixes += (session_prefix,)
+        return cache

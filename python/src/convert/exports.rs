@@ -1,5 +1,6 @@
 //! Conversions that the Python modules call.
 
+use bytesize::ByteSize;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -20,4 +21,10 @@ pub fn to_bytes<'py>(name: &str, given: &Bound<'py, PyAny>) -> PyResult<Bound<'p
 #[pyfunction]
 pub fn timeout_seconds(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
     timeout(given)
+}
+
+/// The bytes of a size such as "256MiB", or None for any other text.
+#[pyfunction]
+pub fn size_bytes(text: &str) -> Option<u64> {
+    text.parse::<ByteSize>().ok().map(|size| size.as_u64())
 }

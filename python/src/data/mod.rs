@@ -4,6 +4,7 @@
 //! - Several keys: `scan`, `batch` and `transaction`, with their arguments and results in `many` and `check`.
 
 mod batch;
+mod cache;
 pub mod check;
 pub mod expiry;
 mod keys;
