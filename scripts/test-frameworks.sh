@@ -27,3 +27,10 @@ for name in cachelib celery Django Flask-Caching kombu limits; do
 done
 
 FRAMEWORK_SOURCES=$work PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 "$work/venv/bin/python" -m pytest tests/frameworks "$@"
+
+[ "$#" -eq 0 ] || exit 0
+# The older versions of Celery that the adapter supports, with their kombu.
+for versions in 5.6.3/5.6.2 5.5.3/5.5.4; do
+    "${pip[@]}" install --no-compile "celery==${versions%/*}" "kombu==${versions#*/}"
+    PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 "$work/venv/bin/python" -m pytest tests/frameworks/test_celery.py -k directory
+done

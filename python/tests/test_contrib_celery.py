@@ -13,8 +13,9 @@ import kombu
 import pytest
 from celery import Celery, exceptions
 from celery.app.task import Context
-from distkv.contrib import _namespace
-from distkv.contrib.celery import _routes
+from celery.worker.consumer import Connection as ConnectionStep
+from distkv.contrib import _breaker, _namespace
+from distkv.contrib.celery import _messages, _outage, _routes, _secrets
 from distkv.contrib.celery._background import Outbox
 from distkv.contrib.celery._chords import Chord
 from distkv.contrib.celery._store import Store
@@ -97,10 +98,69 @@ def test_banners_hide_the_token():
 
 
 def test_a_distant_eta_waits_in_the_store_and_is_purged(app, store):
-    app.send_task("add", countdown=3600)
+    app.send_task("add", countdown=1000 * 365 * 86400)
     app.send_task("add", countdown=1)
-    stats = store.queue("celery").stats()
-    assert (stats.ready, stats.delayed, app.control.purge(), app.control.purge()) == (1, 1, 2, 0)
+    app.send_task("add", priority=9)
+    assert [(it.ready, it.delayed) for it in store.stats("celery")] == [(0, 1), (1, 0), (0, 0), (0, 0), (1, 0)]
+    assert (app.control.purge(), app.control.purge()) == (3, 0)
+
+
+def test_scheduled_tasks_come_first_and_then_priorities(app, connection, store):
+    for priority in (9, 99, 5, None, 6, 2, 3, "high"):
+        app.send_task(str(priority), priority=priority)
+    app.send_task("scheduled", countdown=11, priority=9)
+    until(lambda: not any(stats.delayed for stats in store.stats("celery")))
+    receive, names = consume(connection, kombu.Queue("celery"), prefetch_count=1), []
+    for _ in range(9):
+        names.append((message := receive()).headers["task"])
+        message.ack()
+    assert " ".join(names) == "scheduled None 2 high 5 3 6 9 99"
+
+
+def test_reports_hide_tokens_and_ssl_gets_a_warning(caplog):
+    url = "distkv://127.0.0.1:1,127.0.0.1:2?timeout=3&token=secret&cluster_name=a"
+    with Celery(broker=url, backend=url, set_as_current=False) as app:
+        app.conf.update(broker_transport_options={"token": "secret"}, broker_use_ssl=True, others={"a": [url]})
+        _secrets.redact_stats()
+        step, worker = ConnectionStep(Mock()), Mock(connection=app.connection())
+        report, info = app.bugreport(), str(step.info(worker))
+        assert pickle.loads(pickle.dumps(worker.connection)).hostname == url
+        assert ("secret" in report + info, "cluster_name=a" in report, "127.0.0.1:2" in info) == (False, True, True)
+    assert caplog.text.count("broker_use_ssl has no effect") == 1
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_quick"),
+    [
+        ({}, True),
+        ({"task_publish_retry": False}, True),
+        ({"task_publish_retry_policy": {"max_retries": 1}}, False),
+        ({"broker_transport_options": {"timeout": 60}}, False),
+    ],
+)
+def test_only_default_sends_skip_a_store_that_is_down(node, options, monkeypatch, settings, is_quick):
+    calls = []
+
+    def unavailable(*arguments, **_):
+        calls.append(arguments)
+        raise distkv.UnavailableError("down")
+
+    monkeypatch.setattr(_outage, "_POLICY", _outage._POLICY._replace(grace=0))
+    monkeypatch.setattr(_breaker, "_STALL_SECONDS", 600)
+    with node.client() as client, Celery(broker=f"distkv://{options['key_prefix']}:1", set_as_current=False) as app:
+        monkeypatch.setattr(Store, "client", client)
+        monkeypatch.setattr(Store, "is_connected", lambda _: True)
+        app.conf.update(settings)
+        app.send_task("add")
+        with monkeypatch.context() as outage:
+            outage.setattr(_breaker._Probe, "_answers", lambda _: False)
+            outage.setattr(_messages, "put", unavailable)
+            for _ in range(2):
+                with pytest.raises(kombu.exceptions.OperationalError):
+                    app.send_task("add")
+            assert (len(calls) == 1) == is_quick
+        until(lambda: not _breaker._probes)
+        app.send_task("add")
 
 
 def test_a_busy_queue_starves_no_other_and_keeps_its_order(connection, store):

@@ -52,8 +52,8 @@ class Site(ExitStack):
 
     def jobs(self):
         with distkv.connect(self.location) as client:
-            stats = client.queue("celery::celery").stats()
-        return stats.ready, stats.delayed, stats.claimed
+            both = [client.queue(name).stats() for name in ("celery::celery", "celery::celery%eta")]
+        return tuple(map(sum, zip(*((it.ready, it.delayed, it.claimed) for it in both), strict=True)))
 
 
 @pytest.fixture

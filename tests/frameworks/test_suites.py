@@ -44,7 +44,7 @@ def test_django(location, tmp_path):
     done = run_unchecked(sys.executable, "test_django.py", cwd=tmp_path, env=environment)
     assert done.returncode == 0, done.stderr[-8000:]
     print(*done.stderr.splitlines()[-4:])
-    # Nothing is evicted.
+    # Entries are not evicted by their number.
     skipped = re.findall(r"^(\w+) .* skipped", done.stderr, re.MULTILINE)
     assert skipped == ["test_cull", "test_cull_delete_when_store_empty", "test_zero_cull"]
 

@@ -4,7 +4,7 @@ from celery import signals
 from celery.app.backends import BACKEND_ALIASES
 from kombu.transport import TRANSPORT_ALIASES
 
-from . import _worker
+from . import _secrets, _worker
 from ._backend import Backend
 from ._transport import Transport
 
@@ -12,4 +12,5 @@ __all__ = ["Backend", "Transport"]
 
 TRANSPORT_ALIASES["distkv"] = f"{__name__}:Transport"
 BACKEND_ALIASES["distkv"] = f"{__name__}:Backend"
+_secrets.redact_reports()
 signals.worker_init.connect(_worker.prepare)

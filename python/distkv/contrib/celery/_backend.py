@@ -190,7 +190,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]  # Celery has no type
             pause = min(pause * 1.5, interval or 0.5)
 
     def _chord(self, group_id: str) -> Chord:
-        ttl = float(self.chord_expires or 0)
+        ttl = float(getattr(self, "chord_expires", self.expires) or 0)  # Celery 5.7 has added it
         return Chord(self._store, group_id, max(ttl, _CHORD_SECONDS) if ttl else None)
 
     def apply_chord(self, header_result_args: Any, body: Any, **_: Any) -> None:

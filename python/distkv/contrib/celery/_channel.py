@@ -4,6 +4,7 @@ import os
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from kombu.entity import Exchange
@@ -14,8 +15,10 @@ import distkv
 from . import _messages, _worker
 from ._background import Acknowledger, Outbox
 from ._consumer import BUFFERED, Consumer
+from ._outage import Guard
 from ._prefetch import Prefetch
 from ._routes import Binding, Routes
+from ._source import Source
 from ._store import Store, log
 
 
@@ -50,6 +53,7 @@ class Channel(virtual.Channel):
     def __init__(self, connection: Any, **keywords: Any) -> None:
         self._store: Store = connection.store
         self._routes: Routes = connection.routes
+        self._guarded: Guard = connection.guarded
         self._declared: dict[str, Declared] = connection.declared
         self._state = _PerProcess(Acknowledger(self._store))
         super().__init__(connection, **keywords)  # type: ignore[no-untyped-call]
@@ -66,7 +70,10 @@ class Channel(virtual.Channel):
         return self._declared.get(queue, Declared(queue)).stored_name
 
     def _declare(self, declared: Declared) -> None:
-        self._routes.declare(declared.stored_name, declared.bindings, declared.lifetime)
+        self._guarded(self._routes.declare, declared.stored_name, declared.bindings, declared.lifetime)
+
+    def _source(self, queue: str) -> Source:
+        return Source(self._store, self._stored_name(queue), partial(_messages.claim, self))
 
     def prepare_queue_arguments(self, arguments: dict[str, Any], **options: Any) -> Any:
         return base.to_rabbitmq_queue_arguments(arguments, **options)
@@ -104,10 +111,9 @@ class Channel(virtual.Channel):
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> None:
         name = self._stored_name(queue)
         self._local.acknowledger.flush()
-        if if_empty or if_unused:
-            stats = self._store.queue(name).stats()
-            if stats.claimed or (if_empty and stats.ready + stats.delayed):
-                return
+        stats = self._store.stats(name) if if_empty or if_unused else []
+        if any(it.claimed or (if_empty and it.ready + it.delayed) for it in stats):
+            return
         self._declared.pop(queue, None)
         self._routes.unbind_all(name)
         self._store.purge(name)
@@ -127,7 +133,7 @@ class Channel(virtual.Channel):
         return table
 
     def _size(self, queue: str) -> int:
-        return self._store.queue(self._stored_name(queue)).stats().ready
+        return sum(stats.ready for stats in self._guarded(self._store.stats, self._stored_name(queue)))
 
     def _purge(self, queue: str) -> int:
         return self._store.purge(self._stored_name(queue))
@@ -138,7 +144,7 @@ class Channel(virtual.Channel):
         if transient and "task" not in message["headers"] and _worker.is_caller():
             self._local.outbox.submit(lambda: self._route(message, exchange, routing_key))
         else:
-            self._route(message, exchange, routing_key)
+            self._guarded(self._route, message, exchange, routing_key)
 
     def _route(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
         queues = {routing_key}
@@ -149,7 +155,7 @@ class Channel(virtual.Channel):
             text = "task %r is dropped: bind a queue to exchange %r for routing key %r, or correct the route"
             log.warning(text, headers["task"], exchange, routing_key)
         for queue in queues:
-            _messages.put(self._store.queue(queue), message)
+            _messages.put(self._store, queue, message)
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         self._local.prefetch.set_limit(prefetch_count)
@@ -158,7 +164,7 @@ class Channel(virtual.Channel):
         self, queue: str, no_ack: bool, callback: Callable[[Any], None], consumer_tag: str, **_: Any
     ) -> None:
         self.basic_cancel(consumer_tag)
-        state, source = self._local, self._store.queue(self._stored_name(queue))
+        state, source = self._local, self._source(queue)
         prefetch = Prefetch(BUFFERED) if no_ack else state.prefetch
 
         def keep_queue() -> None:
@@ -167,7 +173,7 @@ class Channel(virtual.Channel):
 
         state.consumers[consumer_tag] = Consumer(
             queue,
-            claim=lambda wait: _messages.claim(self, source, wait),
+            claim=source.claim,
             deliver=lambda job, message: callback(self._track(job, message, no_ack, prefetch.release)),
             keep_queue=keep_queue,
             prefetch=prefetch,
@@ -180,7 +186,7 @@ class Channel(virtual.Channel):
             consumer.cancel()
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
-        delivery = _messages.claim(self, self._store.queue(self._stored_name(queue)), 0)
+        delivery = self._source(queue).claim(0)
         return delivery and self._track(*delivery, no_ack, lambda: None)
 
     def _track(self, job: distkv.Job, message: Any, no_ack: bool, done: Callable[[], None]) -> Any:

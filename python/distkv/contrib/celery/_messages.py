@@ -8,20 +8,30 @@ from kombu.utils import json
 
 import distkv
 
-from ._store import log
+from ._store import PRIORITIES, SCHEDULED, Store, log
 
 # Celery counts retries itself, and has no dead-letter list.
 _NO_LIMIT = 2**32 - 1
 # A task reaches a worker this long before its ETA, because the worker's timer is more precise than a job's delay.
 _EARLY_SECONDS = 10.0
 # A later ETA waits on in the worker.
-_LONGEST_DELAY = 50 * 365 * 86400.0
+_LONGEST_DELAY = 30 * 365 * 86400.0
 _INVALID_JOB_DELAY = 3600.0
 
 
-def put(queue: distkv.Queue, message: dict[str, Any]) -> None:
+def put(store: Store, queue: str, message: dict[str, Any]) -> None:
     """Adds a message. A task with a distant ETA waits in the store, not in a worker's memory."""
-    queue.put(json.dumps(message), delay=_delay(message["headers"]))  # type: ignore[no-untyped-call]
+    delay = _delay(message["headers"])
+    suffix = SCHEDULED if delay else PRIORITIES[_priority(message) // 3]
+    store.queue(queue, suffix).put(json.dumps(message), delay=delay)  # type: ignore[no-untyped-call]
+
+
+def _priority(message: dict[str, Any]) -> int:
+    """From 0, the highest, to 9, as with Redis."""
+    try:
+        return min(max(int(message["properties"].get("priority") or 0), 0), 9)
+    except (TypeError, ValueError, OverflowError):
+        return 0
 
 
 def _delay(headers: dict[str, Any]) -> float:

@@ -2,12 +2,14 @@
 
 import hashlib
 import logging
+import re
 from collections.abc import Mapping
 from typing import Any
 
 import distkv
 
-from .._namespace import Namespace, escape
+from .._member import is_member
+from .._namespace import HASHED, Namespace, escape
 
 # The errors of an outage.
 TRANSIENT = (
@@ -20,6 +22,12 @@ TRANSIENT = (
 RETRY_SECONDS = 0.2
 
 log = logging.getLogger("distkv.celery")
+
+# One of Celery's queues is several, which have these suffixes and are served in this order. The first has the tasks
+# that wait for their ETA, and the others the priorities from 0, 3, 6 and 9. No escaped name contains a suffix.
+SCHEDULED = b"%eta"
+PRIORITIES = (b"", b"%p3", b"%p6", b"%p9")
+SUFFIXES = (SCHEDULED, *PRIORITIES)
 
 _QUEUE_NAME_BYTES = 200
 _PREFIX_BYTES = 100
@@ -39,6 +47,8 @@ class Store(Namespace):
         # The other options are kombu's and Celery's.
         names = [name for name in options if name in ("cluster_name", "token", "timeout") or name.startswith("tls_")]
         super().__init__(url, "celery", prefix, {name: options[name] for name in names})
+        self.has_timeout = "timeout" in options or re.search("[?&]timeout=", str(url)) is not None
+        self.is_member = is_member(url)
         segment = escape(prefix).replace(b":", b"%3A")
         if len(segment) > _PREFIX_BYTES:
             raise ValueError(f"key_prefix must have at most {_PREFIX_BYTES} bytes; choose a shorter one")
@@ -48,17 +58,22 @@ class Store(Namespace):
         """The key with these segments. An empty last one gives a prefix."""
         return self.prefix + b"/".join(map(escape, segments))
 
-    def queue(self, name: str) -> distkv.Queue:
+    def queue(self, name: str, suffix: bytes = b"") -> distkv.Queue:
         """The queue for one of Celery's. A long name is hashed: a worker's control queue contains its host name."""
         segment = escape(name)
-        if len(self._queue_prefix + segment) > _QUEUE_NAME_BYTES:
-            segment = b"%sha256:" + hashlib.sha256(segment).hexdigest().encode()
-        return self.client.queue(self._queue_prefix + segment)
+        if len(self._queue_prefix + segment + suffix) > _QUEUE_NAME_BYTES:
+            segment = HASHED + hashlib.sha256(segment).hexdigest().encode()
+        return self.client.queue(self._queue_prefix + segment + suffix)
+
+    def stats(self, name: str) -> list[distkv.QueueStats]:
+        """Those of the queues that make up one of Celery's."""
+        return [self.queue(name, suffix).stats() for suffix in SUFFIXES]
 
     def purge(self, name: str) -> int:
-        """Deletes a queue's jobs, and returns how many were waiting."""
-        queue = self.queue(name)
-        stats = queue.stats()
-        if stats.ready or stats.delayed or stats.claimed:
-            self.client.delete_prefix(b"_queues/%b/" % queue.name)
-        return stats.ready + stats.delayed
+        """Deletes the jobs of one of Celery's queues, and returns how many were waiting."""
+        waiting = 0
+        for suffix, stats in zip(SUFFIXES, self.stats(name), strict=True):
+            if stats.ready or stats.delayed or stats.claimed:
+                self.client.delete_prefix(b"_queues/%b/" % self.queue(name, suffix).name)
+            waiting += stats.ready + stats.delayed
+        return waiting

@@ -1,6 +1,7 @@
 """kombu's transport. A connection has no socket of its own: all share the process's client."""
 
 import os
+from functools import cache
 from typing import Any
 
 from kombu.exceptions import OperationalError
@@ -10,8 +11,14 @@ import distkv
 
 from ._channel import Channel, Declared
 from ._inbox import Inbox
+from ._outage import Guard
 from ._routes import Routes
-from ._store import TRANSIENT, Store, shown
+from ._store import TRANSIENT, Store, log, shown
+
+
+@cache
+def _warn_of_ssl() -> None:
+    log.warning("broker_use_ssl has no effect on distkv; for TLS, set tls_dir in the URL or broker_transport_options")
 
 
 class Transport(virtual.Transport):
@@ -32,8 +39,11 @@ class Transport(virtual.Transport):
         super().__init__(client, **keywords)  # type: ignore[no-untyped-call]
         self.store = Store(client.hostname, client.transport_options)
         self.routes = Routes(self.store)
+        self.guarded = Guard(self.store, client)
         self.declared: dict[str, Declared] = {}
         self._inboxes = {os.getpid(): Inbox()}
+        if client.ssl:
+            _warn_of_ssl()
 
     @property
     def inbox(self) -> Inbox:
@@ -42,7 +52,7 @@ class Transport(virtual.Transport):
 
     def establish_connection(self) -> Any:
         # Health checks rely on this failing during an outage.
-        self.store.client.get(self.store.prefix)
+        self.guarded(lambda: self.store.client.get(self.store.prefix))
         return super().establish_connection()  # type: ignore[no-untyped-call]
 
     def close_connection(self, connection: Any) -> None:

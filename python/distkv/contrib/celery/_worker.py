@@ -9,6 +9,8 @@ from celery.backends.base import Backend
 
 from distkv import _sigterm
 
+from . import _secrets
+
 _main_processes: set[int] = set()
 
 
@@ -16,6 +18,7 @@ def prepare(sender: Any, **_: object) -> None:
     """Receives the signal `worker_init`."""
     from celery.worker.consumer import Mingle
 
+    _secrets.redact_stats()
     _main_processes.add(os.getpid())
     _sigterm.follow_celery()  # distkv may have been imported before Celery
     # A new worker asks the others which tasks are revoked.
@@ -24,6 +27,11 @@ def prepare(sender: Any, **_: object) -> None:
     conf, name = sender.app.conf, "task_publish_retry_policy"
     if str(conf.broker_write_url).startswith("distkv://") and conf[name] == DEFAULTS[name]:
         conf[name] = dict(Backend.retry_policy)
+
+
+def is_worker() -> bool:
+    """Whether this process is a worker, or one of its pool."""
+    return bool(_main_processes)
 
 
 def is_caller() -> bool:
