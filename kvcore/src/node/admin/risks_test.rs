@@ -77,7 +77,7 @@ fn the_risks_of_a_node_are_reported_with_its_address() {
     assert_one(&left(i64::MIN, i64::MAX), &["has expired"]);
     assert_one(&left(i64::MAX, 29 * DAY), &["trusts a CA", "in 29 days"]);
     assert_one(&with(Risks { tls_rejected: true, ..Risks::default() }), &["rejected TLS files"]);
-    assert_one(&with(Risks { quota_refused: true, ..Risks::default() }), &["distkv quota list"]);
+    assert_one(&with(Risks { quota_refused: true, ..Risks::default() }), &["distkv top"]);
     assert_one(&with(Risks { metadata_corrupt: true, ..Risks::default() }), &["--rebuild"]);
 }
 

@@ -122,15 +122,15 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
             .nodes
             .iter()
             .map(|node| std::fs::read_to_string(node.data_dir.join("identity.json")).unwrap());
-        identities.filter(|text| text.contains("\"format\": 18")).count()
+        identities.filter(|text| text.contains("\"format\": 19")).count()
     };
     assert!(upgrade("status").ok().starts_with("feature level 0"));
     cluster.nodes[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.nodes[2].start();
-    eventually(TIMEOUT, "level 17", || {
+    eventually(TIMEOUT, "level 18", || {
         let finalized = upgrade("finalize");
-        ensure(upgrade("status").stdout.starts_with("feature level 17"), finalized.stderr)
+        ensure(upgrade("status").stdout.starts_with("feature level 18"), finalized.stderr)
     });
     assert_eq!(locked(&cluster), 3);
     cluster.add(env.node("late"), &[]);
