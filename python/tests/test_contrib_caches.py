@@ -137,12 +137,14 @@ def test_keys_and_delete_pattern_stay_within_their_prefix_and_version(db, name):
 
 
 def test_patterns_agree_with_fnmatch_and_any_text_is_one():
-    chance = random.Random(1)
+    generator = random.Random(1)
     for _ in range(5000):
-        pattern = "".join(chance.choices(["a", "b", "*", "?", "[ab]", "[^a]", "[a-c]", "."], k=chance.randrange(6)))
-        text = "".join(chance.choices("abc.\n", k=chance.randrange(6)))
+        pattern = "".join(
+            generator.choices(["a", "b", "*", "?", "[ab]", "[^a]", "[a-c]", "."], k=generator.randrange(6))
+        )
+        text = "".join(generator.choices("abc.\n", k=generator.randrange(6)))
         assert Glob(pattern).matches(text) == fnmatchcase(text, pattern.replace("^", "!")), (pattern, text)
-        noise = "".join(chance.choices("a[]^-\\*?&|~(", k=chance.randrange(8)))
+        noise = "".join(generator.choices("a[]^-\\*?&|~(", k=generator.randrange(8)))
         assert not Glob(noise).matches(text) or text.startswith(Glob(noise).prefix)
         assert (Glob(quote(noise)).prefix, Glob(quote(noise)).matches(noise)) == (noise, True)
     assert not Glob("*a" * 50 + "b").matches("a" * 1000)

@@ -137,13 +137,21 @@ def test_sessions_never_fail_open(down):
                 call()
 
 
-def test_only_reading_a_cached_db_session_fails_open(down):
-    cache, key = django.Cache(down, {"OPTIONS": OPTIONS}), "django.contrib.sessions.cached_db" + "a" * 32
-    assert (key in cache, cache.get(key)) == (False, None)
-    cache.set(key, "from the database")
-    for call in (lambda: cache.set(key, "changed"), lambda: cache.delete(key)):
-        with pytest.raises(OUTAGE):
-            call()
+def test_only_reading_a_cached_db_session_fails_open(service):
+    node = start(service)
+    with until(lambda: [distkv.connect(node.address, timeout=0.3)])[0] as client:
+        cache = django.Cache(client, {"OPTIONS": OPTIONS})
+        keys = read, saved, deleted = [f"django.contrib.sessions.cached_db{n}" for n in range(3)]
+        client.put_many({f"django//:1:{key}": "old" for key in keys}, timeout=60)
+        node.close()
+        assert (read in cache, cache.get(read)) == (False, None)
+        cache.set(read, "from the database")
+        for call in (lambda: cache.set(saved, "changed"), lambda: cache.delete(deleted)):
+            with pytest.raises(OUTAGE):
+                call()
+        start(service)
+        until(lambda: not probes())
+        assert list(client.scan(prefix="django//", keys_only=True, timeout=60)) == [f"django//:1:{read}".encode()]
 
 
 def test_other_errors_are_raised(db):

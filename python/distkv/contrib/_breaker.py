@@ -7,8 +7,8 @@ Such a thread also makes the first connection, which can take much longer than a
 import logging
 import os
 import time
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple, ParamSpec, TypeVar
 
 import distkv
@@ -29,6 +29,7 @@ _CONNECT_SECONDS = 5.0
 # How much longer than the slowest attempt the next may take. A greenlet stops running if its thread becomes idle.
 _STALL_SECONDS = 2.0
 _WARNING_SECONDS = 60.0
+_OUTDATED_KEYS = 10_000
 
 # Django creates a cache for each thread, and they share a probe.
 _probes: "dict[Namespace, _Probe]" = {}
@@ -36,6 +37,8 @@ _probes: "dict[Namespace, _Probe]" = {}
 os.register_at_fork(after_in_child=_probes.clear)
 _has_uwsgi_hook = False
 _reported_full: dict[Namespace, float] = {}
+# The keys to delete as soon as the store answers.
+_outdated: dict[Namespace, set[str]] = {}
 
 _log = logging.getLogger("distkv.usage")
 
@@ -72,7 +75,7 @@ class Breaker:
     def write(
         self, fallback: _T, discard: Iterable[str], function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs
     ) -> _T:
-        """As `call`, but a write that fails for lack of room is dropped too. The keys in `discard` are then deleted."""
+        """As `call`, but a write that fails for lack of space is dropped too, and `discard` is deleted."""
         if not isinstance(store := self._store, CacheStore) or self._name:
             return self.call(fallback, function, *args, **kwargs)
 
@@ -90,6 +93,18 @@ class Breaker:
 
         return self.call(fallback, write)
 
+    @contextmanager
+    def deleting_on_failure(self, key: str) -> Iterator[None]:
+        """For the write of a copy, whose older value must not be read afterwards."""
+        try:
+            yield
+        except (distkv.StorageFullError, distkv.TooLargeError, *_OUTAGE) as error:
+            if self._store and len(keys := _outdated.setdefault(self._store, set())) < _OUTDATED_KEYS:
+                keys.add(key)
+                if not isinstance(error, _OUTAGE):
+                    _delete_outdated(self._store)
+            raise
+
     def call(self, fallback: _T, function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         if (store := self._store) is None:
             return function(*args, **kwargs)
@@ -100,6 +115,7 @@ class Breaker:
             return fallback
         begun = time.monotonic()
         try:
+            _delete_outdated(store)
             return function(*args, **kwargs)
         except _OUTAGE as error:
             probe = _Probe(store, self._policy, begun).start()
@@ -176,11 +192,19 @@ class _Probe:
         try:
             # A scan involves every partition.
             next(self._store.client.scan(prefix=self._store.prefix, keys_only=True, limit=1), None)
+            _delete_outdated(self._store)
         except _OUTAGE as error:
             self.cause = str(error)
             self._failed(begun)
             return False
         return True
+
+
+def _delete_outdated(store: Namespace) -> None:
+    if _outdated and (keys := _outdated.get(store)) and isinstance(store, CacheStore):
+        with suppress(distkv.StorageFullError):
+            store.delete_many(deleted := keys.copy())
+            keys -= deleted
 
 
 def _report_full(store: Namespace, cause: str) -> None:

@@ -21,7 +21,7 @@ class Cache(BaseCache):
     """Stores values under `cachelib/KEY_PREFIX/`, pickled unless `serializer` is replaced.
 
     location: a directory, a `distkv://` URL or a client.
-    fail_open: during an outage, reads miss and writes are dropped instead of raising. So are writes that find no room.
+    fail_open: during an outage, reads miss and writes are dropped instead of raising. So are writes that find no space.
     max_size: bytes, or text such as "256MiB". Beyond it, entries are evicted by their expiry, but no sessions.
     settings: keywords of `distkv.connect`.
     """

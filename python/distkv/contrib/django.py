@@ -9,6 +9,7 @@ import copy
 import logging
 import pickle
 from collections.abc import Iterable
+from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from typing import Any
 
@@ -19,8 +20,6 @@ from django.contrib.sessions.backends import cache as cache_sessions
 from django.core.cache import caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import AppRegistryNotReady, ImproperlyConfigured
-
-import distkv
 
 from ._breaker import Breaker
 from ._cache import CacheStore, pickled_integer
@@ -107,6 +106,10 @@ class Cache(BaseCache):
         """The database has the sessions of `cached_db`, so their reads may fail open."""
         return self._breaker if str(key).startswith(_CACHED_DB_PREFIX) else self._guard(key)
 
+    def _copying(self, key: Any, name: str) -> AbstractContextManager[None]:
+        """`cached_db` only logs a failed write, and would then prefer the cache's older session to the database's."""
+        return self._breaker.deleting_on_failure(name) if str(key).startswith(_CACHED_DB_PREFIX) else nullcontext()
+
     def _session_prefixes(self) -> set[str] | None:
         """Those of the sessions that may be among this cache's keys. None until Django can load its session engine."""
         found = {_made_prefix(self, _SESSION_PREFIX)}
@@ -143,13 +146,8 @@ class Cache(BaseCache):
         guard = self._guard(key)
         if name == self._missed_session:
             guard, self._missed_session = self._breaker, None
-        try:
+        with self._copying(key, name):
             guard.write(False, [name], self._store.set, name, _dumps(value), self.get_backend_timeout(timeout))
-        except (distkv.StorageFullError, distkv.TooLargeError):
-            # The engine only logs the error, and would then prefer the older session to that in the database.
-            if str(key).startswith(_CACHED_DB_PREFIX):
-                self._store.delete(name)
-            raise
 
     def add(self, key: Any, value: Any, timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version)
@@ -162,7 +160,9 @@ class Cache(BaseCache):
         return self._guard(key).write(False, [name], self._store.touch, name, self.get_backend_timeout(timeout))
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        return self._guard(key).call(False, self._store.delete, self.make_and_validate_key(key, version))
+        name = self.make_and_validate_key(key, version)
+        with self._copying(key, name):
+            return self._guard(key).call(False, self._store.delete, name)
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         name = self.make_and_validate_key(key, version)
