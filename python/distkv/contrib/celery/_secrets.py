@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping
-from functools import cache, wraps
+from functools import wraps
 from typing import Any
 
 from celery.app import utils
@@ -28,7 +28,6 @@ def redact_reports() -> None:
             setattr(utils, name, _sanitizing(getattr(utils, name)))
 
 
-@cache
 def redact_stats() -> None:
     """The same for `celery inspect stats`, in a worker."""
     from celery.worker.consumer import Connection

@@ -1,7 +1,6 @@
 """kombu's transport. A connection has no socket of its own: all share the process's client."""
 
 import os
-from functools import cache
 from typing import Any
 
 from kombu.exceptions import OperationalError
@@ -15,10 +14,7 @@ from ._outage import Guard
 from ._routes import Routes
 from ._store import TRANSIENT, Store, log, shown
 
-
-@cache
-def _warn_of_ssl() -> None:
-    log.warning("broker_use_ssl has no effect on distkv; for TLS, set tls_dir in the URL or broker_transport_options")
+_SSL_WARNING = "broker_use_ssl has no effect on distkv; for TLS, set tls_dir in the URL or broker_transport_options"
 
 
 class Transport(virtual.Transport):
@@ -26,6 +22,7 @@ class Transport(virtual.Transport):
 
     Channel = Channel
     can_parse_url = True
+    _has_warned_of_ssl = False
     driver_type = driver_name = "distkv"
     implements = virtual.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
@@ -42,8 +39,9 @@ class Transport(virtual.Transport):
         self.guarded = Guard(self.store, client)
         self.declared: dict[str, Declared] = {}
         self._inboxes = {os.getpid(): Inbox()}
-        if client.ssl:
-            _warn_of_ssl()
+        if client.ssl and not Transport._has_warned_of_ssl:
+            Transport._has_warned_of_ssl = True
+            log.warning(_SSL_WARNING)
 
     @property
     def inbox(self) -> Inbox:
