@@ -4,7 +4,7 @@
 ///
 ///     auto client = distkv::client::open("data").value();
 ///     client.put("city", "Vienna").value();
-///     std::cout << *client.get("city").value() << '\n';
+///     std::cout << client.get("city").value_or("nowhere") << '\n';
 ///
 /// Errors: whatever can fail returns a result. Its `value()` throws a distkv::error if there is none; `ok()` and
 /// `error()` ask instead. That is all there is to exceptions: with -fno-exceptions the same programs compile, and

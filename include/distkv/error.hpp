@@ -11,6 +11,9 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <string_view>
+#include <system_error>
+#include <type_traits>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -19,7 +22,8 @@
 
 namespace distkv {
 
-/// The kind of an error. A newer library may return a code that has no name here.
+/// The kind of an error. A newer library may return a code that has no name here. It converts to a std::error_code, and
+/// compares with one.
 enum class errc : int {
     ok = DISTKV_OK,
     invalid_argument = DISTKV_INVALID_ARGUMENT,
@@ -43,7 +47,63 @@ enum class errc : int {
     session_expired = DISTKV_SESSION_EXPIRED,
 };
 
-/// The error of a failed call. `what()` is a lowercase sentence with name=`value` pairs last.
+namespace detail {
+
+class errc_category final : public std::error_category {
+public:
+    const char *name() const noexcept override { return "distkv"; }
+
+    std::string message(int code) const override
+    {
+        switch (static_cast<errc>(code)) {
+        case errc::ok: return "success";
+        case errc::invalid_argument: return "invalid argument";
+        case errc::not_found: return "not found";
+        case errc::conflict: return "conflict";
+        case errc::too_large: return "too large";
+        case errc::unavailable: return "unavailable";
+        case errc::timeout: return "timeout";
+        case errc::overloaded: return "overloaded";
+        case errc::storage_full: return "storage full";
+        case errc::corruption: return "corruption";
+        case errc::unauthenticated: return "unauthenticated";
+        case errc::permission_denied: return "permission denied";
+        case errc::closed: return "closed";
+        case errc::forked: return "forked";
+        case errc::would_deadlock: return "would deadlock";
+        case errc::wrong_cluster: return "wrong cluster";
+        case errc::cancelled: return "cancelled";
+        case errc::unsupported: return "unsupported";
+        case errc::internal: return "internal error";
+        case errc::session_expired: return "session expired";
+        }
+        return "error " + std::to_string(code);
+    }
+};
+
+} // namespace detail
+
+/// The kind as a std::error_code of the category "distkv".
+inline std::error_code make_error_code(errc code) noexcept
+{
+    // Never destroyed, because the destructors of globals may use the library.
+    static const union storage {
+        detail::errc_category category;
+        storage() : category() {}
+        ~storage() {}
+    } instance;
+    return {static_cast<int>(code), instance.category};
+}
+
+} // namespace distkv
+
+template <>
+struct std::is_error_code_enum<distkv::errc> : std::true_type {};
+
+namespace distkv {
+
+/// The error of a failed call. `what()` is a lowercase sentence with name=`value` pairs last. It converts to a
+/// std::error_code.
 class error : public std::runtime_error {
 public:
     /// No error: errc::ok, and no message.
@@ -53,6 +113,9 @@ public:
     explicit error(distkv_error *from) : error(std::unique_ptr<distkv_error, free>(from)) {}
 
     errc code() const noexcept { return code_; }
+
+    /// The kind alone, without the message and the flags.
+    operator std::error_code() const noexcept { return make_error_code(code_); }
 
     /// Whether the same call may succeed if made again.
     bool retryable() const noexcept { return retryable_; }
@@ -86,6 +149,15 @@ private:
         return whole;
     }
 
+    static error absent_key()
+    {
+        error absent;
+        static_cast<std::runtime_error &>(absent) =
+            std::runtime_error("the key is absent, so `*` has no value to return; use value_or for a default");
+        absent.code_ = errc::not_found;
+        return absent;
+    }
+
     struct free {
         void operator()(distkv_error *error) const noexcept { distkv_error_free(error); }
     };
@@ -114,6 +186,12 @@ template <class T>
 inline constexpr bool is_read = false;
 template <class T>
 inline constexpr bool is_read<std::optional<T>> = true;
+
+/// Whether a result is the value of a key that may be absent.
+template <class T>
+inline constexpr bool is_optional_bytes = false;
+template <class T>
+inline constexpr bool is_optional_bytes<std::optional<T>> = std::is_base_of_v<std::string_view, T>;
 
 [[noreturn]] inline void raise(const error &error)
 {
@@ -145,6 +223,26 @@ public:
     T &value() & { return checked(), *std::get_if<0>(&either_); }
     const T &value() const & { return checked(), *std::get_if<0>(&either_); }
     T value() && { return checked(), std::move(*std::get_if<0>(&either_)); }
+
+    /// For a get: a copy of the key's value, or `fallback` if the key is absent. Throws the error if the call failed.
+    template <class Read = T, std::enable_if_t<detail::is_optional_bytes<Read>, int> = 0>
+    std::string value_or(std::string_view fallback) const
+    {
+        const Read &found = value();
+        return std::string(found ? std::string_view(*found) : fallback);
+    }
+
+    /// For a get: a copy of the key's value. Throws the error if the call failed, and errc::not_found if the key is
+    /// absent.
+    template <class Read = T, std::enable_if_t<detail::is_optional_bytes<Read>, int> = 0>
+    std::string operator*() const
+    {
+        const Read &found = value();
+        if (!found) {
+            detail::raise(distkv::error::absent_key());
+        }
+        return std::string(*found);
+    }
 
 private:
     void checked() const
