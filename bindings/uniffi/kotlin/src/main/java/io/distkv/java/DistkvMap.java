@@ -5,6 +5,7 @@ import static java.util.Objects.requireNonNull;
 
 import io.distkv.DistkvException;
 import io.distkv.Item;
+import io.distkv.ffi.Consistency;
 
 import java.nio.ByteBuffer;
 import java.util.AbstractMap;
@@ -36,15 +37,28 @@ import java.util.stream.Stream;
  *     Objects.deepEquals}
  */
 public final class DistkvMap<K, V> extends AbstractMap<K, V> implements ConcurrentMap<K, V> {
-    private static final ScanOptions KEYS_ONLY = new ScanOptions().keysOnly(true);
-
     private final DistkvClient client;
     private final byte[] prefix;
     private final Codec<K> keyCodec;
     private final Codec<V> valueCodec;
+    private final ReadOptions readOptions;
+    private final ScanOptions scanOptions;
 
     /** Creates a view without a network call. The prefix must not be empty. */
     public DistkvMap(DistkvClient client, byte[] prefix, Codec<K> keys, Codec<V> values) {
+        this(client, prefix, keys, values, Consistency.LINEARIZABLE);
+    }
+
+    /**
+     * The same with a consistency level for lookups, {@code size} and iteration, such as {@code
+     * LEASE} for local reads. An update of a key always reads its latest value.
+     */
+    public DistkvMap(
+            DistkvClient client,
+            byte[] prefix,
+            Codec<K> keys,
+            Codec<V> values,
+            Consistency consistency) {
         if (prefix.length == 0) {
             throw new DistkvException.InvalidArgument(
                     "a map needs a prefix that is not empty, such as \"users/\"");
@@ -53,42 +67,55 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
         this.prefix = prefix.clone();
         this.keyCodec = requireNonNull(keys, "keys");
         this.valueCodec = requireNonNull(values, "values");
+        this.readOptions =
+                new ReadOptions().consistency(requireNonNull(consistency, "consistency"));
+        this.scanOptions = new ScanOptions().consistency(consistency);
     }
 
-    /** The same for a text prefix. */
+    /** Creates a view of a text prefix. */
     public DistkvMap(DistkvClient client, String prefix, Codec<K> keys, Codec<V> values) {
         this(client, Codecs.STRING.encode(prefix), keys, values);
+    }
+
+    /** Creates a view of a text prefix, with a consistency level for its reads. */
+    public DistkvMap(
+            DistkvClient client,
+            String prefix,
+            Codec<K> keys,
+            Codec<V> values,
+            Consistency consistency) {
+        this(client, Codecs.STRING.encode(prefix), keys, values, consistency);
     }
 
     /** Counts the keys, in time proportional to their number. */
     @Override
     public int size() {
-        return (int) Math.min(client.count(prefix), Integer.MAX_VALUE);
+        return (int) Math.min(client.count(prefix, readOptions), Integer.MAX_VALUE);
     }
 
     @Override
     public boolean isEmpty() {
-        try (Stream<Item> items = client.scan(prefix, KEYS_ONLY.limit(1))) {
+        try (Stream<Item> items = client.scan(prefix, scanOptions.keysOnly(true).limit(1))) {
             return !items.findAny().isPresent();
         }
     }
 
     @Override
     public boolean containsKey(Object key) {
-        return client.get(encodeKey(key)) != null;
+        return client.get(encodeKey(key), readOptions) != null;
     }
 
     @Override
     public boolean containsValue(Object value) {
         requireNonNull(value, "value");
-        try (Stream<Item> items = client.scan(prefix)) {
+        try (Stream<Item> items = client.scan(prefix, scanOptions)) {
             return items.anyMatch(item -> deepEquals(value, decodeValue(item.getValue())));
         }
     }
 
     @Override
     public V get(Object key) {
-        return decodeValue(client.get(encodeKey(key)));
+        return decodeValue(client.get(encodeKey(key), readOptions));
     }
 
     @Override
@@ -272,7 +299,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
 
         @Override
         public Iterator<K> iterator() {
-            return new ScanIterator<>(KEYS_ONLY, DistkvMap.this::decodeKey);
+            return new ScanIterator<>(scanOptions.keysOnly(true), DistkvMap.this::decodeKey);
         }
 
         @Override
@@ -293,7 +320,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
 
         @Override
         public Iterator<V> iterator() {
-            return new ScanIterator<>(new ScanOptions(), item -> decodeValue(item.getValue()));
+            return new ScanIterator<>(scanOptions, item -> decodeValue(item.getValue()));
         }
 
         @Override
@@ -323,7 +350,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
 
         @Override
         public Iterator<Entry<K, V>> iterator() {
-            return new ScanIterator<>(new ScanOptions(), WriteThroughEntry::new);
+            return new ScanIterator<>(scanOptions, WriteThroughEntry::new);
         }
 
         @Override

@@ -12,6 +12,7 @@ import com.google.common.collect.testing.features.CollectionSize;
 import com.google.common.collect.testing.features.MapFeature;
 
 import io.distkv.DistkvException.InvalidArgument;
+import io.distkv.ffi.Consistency;
 
 import junit.framework.TestCase;
 import junit.framework.TestSuite;
@@ -28,6 +29,7 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentMap;
 import java.util.concurrent.Executors;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 
 /** The ConcurrentMap contract, atomicity and codecs. */
@@ -117,6 +119,43 @@ class DistkvMapTest extends NodeFixture {
         map.put("k", 1L);
         assertFalse(map.values().removeIf(value -> map.replace("k", 1L, 2L)));
         assertEquals(Map.of("k", 2L), map);
+    }
+
+    private static double localReads(DistkvNode node) {
+        return node.metrics()
+                .lines()
+                .filter(line -> line.startsWith("distkv_local_reads_total"))
+                .mapToDouble(line -> Double.parseDouble(line.substring(line.lastIndexOf(' '))))
+                .sum();
+    }
+
+    @Test
+    void readsHaveTheConsistencyOfTheMap() {
+        var options = new NodeOptions().partitions(1).settings(Map.of("local_reads", "true"));
+        try (var local = DistkvNode.start(options);
+                var client = local.client()) {
+            var plain = new DistkvMap<>(client, "flags/", Codecs.STRING, Codecs.STRING);
+            var leased =
+                    new DistkvMap<>(
+                            client, "flags/", Codecs.STRING, Codecs.STRING, Consistency.LEASE);
+            leased.put("checkout", "on");
+            List<Predicate<Map<String, String>>> reads =
+                    List.of(
+                            map -> "on".equals(map.get("checkout")),
+                            map -> map.containsKey("checkout"),
+                            map -> map.containsValue("on"),
+                            map -> map.size() == 1,
+                            map -> !map.isEmpty(),
+                            map -> map.keySet().iterator().hasNext(),
+                            map -> map.values().iterator().hasNext(),
+                            map -> map.entrySet().iterator().hasNext());
+            for (var read : reads) {
+                double before = localReads(local);
+                assertTrue(read.test(plain));
+                assertEquals(before, localReads(local));
+                eventually(() -> read.test(leased) && localReads(local) > before);
+            }
+        }
     }
 
     @Test
