@@ -58,6 +58,16 @@ public final class Client: Sendable {
         try await getEntry(key, consistency: consistency, prefer: prefer, timeout: timeout)?.value
     }
 
+    /// Like `get`, but decodes the value as UTF-8. Throws `invalidArgument` if it is not valid UTF-8.
+    public func getString(
+        _ key: some DataConvertible,
+        consistency: Consistency = .linearizable,
+        prefer: Prefer = .leader,
+        timeout: Duration? = nil
+    ) async throws -> String? {
+        try await get(key, consistency: consistency, prefer: prefer, timeout: timeout).map(decodeText)
+    }
+
     /// The value of a key with the revision that wrote it; `nil` if it is absent.
     public func getEntry(
         _ key: some DataConvertible,

@@ -14,6 +14,11 @@ public struct Transaction: Sendable {
         return try await call { try await handle.get(key: key, cancel: $0) }
     }
 
+    /// Like `get`, but decodes the value as UTF-8. Throws `invalidArgument` if it is not valid UTF-8.
+    public func getString(_ key: some DataConvertible) async throws -> String? {
+        try await get(key).map(decodeText)
+    }
+
     /// The values of many keys, in their order; `nil` for those that are absent.
     public func getMany(_ keys: some Sequence<some DataConvertible>) async throws -> [Data?] {
         let keys = keys.map(\.data)

@@ -31,6 +31,26 @@ final class ClientTests: XCTestCase {
         }
     }
 
+    func testGetStringDecodesOnlyValidText() async throws {
+        for client in clients {
+            for text in ["", "Grüße\0", "\u{FEFF}marked", "\u{FFFD}"] {
+                try await client.put("text", text)
+                let read = try await client.getString("text", consistency: .lease)
+                let inTransaction = try await client.transact { try await $0.getString("text") }
+                XCTAssertEqual([read, inTransaction], [text, text])
+            }
+            let absent = try await client.getString("absent")
+            XCTAssertNil(absent)
+            try await client.put("binary", [0x61, 0xFF] as [UInt8])
+            do {
+                _ = try await client.getString("binary")
+                XCTFail("the value is not UTF-8")
+            } catch let error as DistkvError {
+                XCTAssertEqual(error.kind, .invalidArgument)
+            }
+        }
+    }
+
     func testAConflictSaysWhatIsThere() async throws {
         for client in clients {
             let revision = try await client.put("key", "1")
