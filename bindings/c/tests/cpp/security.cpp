@@ -1,4 +1,4 @@
-// TLS, users, tokens, metrics and the audit log, then exit with a log callback that uses a static object.
+// TLS, secrets, users, tokens, metrics and the audit log, then exit with a log callback that uses a static object.
 // scripts/test-c.sh creates the certificates in $TEST_CERTS.
 
 #include <chrono>
@@ -64,6 +64,30 @@ void asynchronous_forms(const distkv::client &root)
     CHECK(root.access_list_json().value() == before);
 }
 
+void shared_secret()
+{
+    const std::string secret = "0123456789abcdef0123456789abcdef", other = "fedcba9876543210fedcba9876543210";
+    distkv::node_options options;
+    options.partitions = 1;
+    options.settings = {{"secret", secret}};
+    auto node = distkv::node::open(options).value();
+    auto connect = [&](const distkv::named_settings &named) {
+        return distkv::client::connect(node.address().value(), timeout, named);
+    };
+    connect({{"secret", secret}}).value().put("key", "value").value();
+
+    auto is = [&](errc code, const distkv::error &error) {
+        return error.code() == code && !contains(error.what(), "0123456789") && !contains(error.what(), other);
+    };
+    CHECK(is(errc::unauthenticated, connect({{"secret", other}}).error()));
+    CHECK(is(errc::unauthenticated, connect({}).error()));
+    for (const std::string &invalid : {std::string(), secret.substr(0, 31)}) {
+        options.settings = {{"secret", invalid}};
+        CHECK(is(errc::invalid_argument, connect(options.settings).error()));
+        CHECK(is(errc::invalid_argument, distkv::node::open(options).error()));
+    }
+}
+
 } // namespace
 
 int main()
@@ -72,6 +96,7 @@ try {
     CHECK(directory != nullptr);
     const std::string certs = directory;
     capture_logs();
+    shared_secret();
 
     distkv::node_options options;
     options.partitions = 1;

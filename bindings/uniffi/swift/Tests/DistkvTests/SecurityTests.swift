@@ -40,6 +40,35 @@ final class SecurityTests: XCTestCase {
         XCTAssertEqual(users.map { $0.name }, ["root"])
     }
 
+    func testASecretAdmitsOnlyThoseWhoHaveItAndIsNeverShown() async throws {
+        let secret = String(repeating: "0123456789abcdef", count: 2)
+        let node = try await Node.start(partitions: 1, settings: ["secret": secret])
+        defer { try? node.syncClose() }
+        let db = try await Client.connect(node.address, settings: ["secret": secret])
+        defer { try? db.syncClose() }
+        try await db.put("key", "value")
+
+        var shown = ""
+        dump((node, db), to: &shown)
+        func assertFails(_ kind: DistkvError.Kind, line: UInt = #line, _ open: () async throws -> Any) async {
+            do {
+                _ = try await open()
+                XCTFail("it was opened", line: line)
+            } catch {
+                XCTAssertEqual((error as? DistkvError)?.kind, kind, line: line)
+                dump(error, to: &shown)
+            }
+        }
+        for wrong in [["secret": String(secret.reversed())], [:]] {
+            await assertFails(.unauthenticated) { try await Client.connect(node.address, settings: wrong) }
+        }
+        for invalid in [["secret": ""], ["secret": String(secret.prefix(31))]] {
+            await assertFails(.invalidArgument) { try await Client.connect(node.address, settings: invalid) }
+            await assertFails(.invalidArgument) { try await Node.start(settings: invalid) }
+        }
+        XCTAssertFalse(shown.contains("0123456789") || shown.contains("9876543210"), shown)
+    }
+
     private func certs(_ arguments: String...) throws {
         let cli = try XCTUnwrap(ProcessInfo.processInfo.environment["TEST_DISTKV_CLI"], "run `make test-swift`")
         let process = try Process.run(URL(fileURLWithPath: cli), arguments: ["certs"] + arguments)

@@ -14,14 +14,26 @@ class DrainTest {
     @TempDir
     lateinit var dir: Path
 
-    private fun run(ending: String): String = runBlocking { Node.start("$dir/peer", partitions = 1) }.use { peer ->
-        val jvm = System.getProperty("java.home") + "/bin/java"
-        val classes = System.getProperty("java.class.path")
-        runProcess(dir, jvm, "-Ddistkv.shutdownWaitSeconds=1000", "-cp", classes, "io.distkv.DrainProgram", peer.address, ending)
-    }
+    /** The peer's address is appended to [query]. */
+    private fun run(ending: String, query: String = "ephemeral=true&join=", settings: Map<String, String> = emptyMap()): String =
+        runBlocking { Node.start("$dir/peer", partitions = 1, settings = settings) }.use { peer ->
+            val jvm = System.getProperty("java.home") + "/bin/java"
+            val classes = System.getProperty("java.class.path")
+            val location = "distkv://./data?$query${peer.address}"
+            runProcess(dir, jvm, "-Ddistkv.shutdownWaitSeconds=1000", "-cp", classes, "io.distkv.DrainProgram", location, ending)
+        }
 
     @Test
     fun `a node drains while a hook of the application still uses it`() = assertEquals("1", run("hook"))
+
+    @Test
+    fun `the hook drains a node that is ephemeral because of peers`() {
+        val secret = dir.resolve("secret").toFile()
+        secret.writeText(runProcess(dir, System.getProperty("distkv.cli"), "secret", "new"))
+        val query = "secret_file=secret&listen=127.0.0.1:0&http_listen=127.0.0.1:0&peers="
+        // The earlier lines warn that there is no archive.
+        assertEquals("1", run("hook", query, mapOf("secret_file" to "$secret")).lines().last())
+    }
 
     @Test
     fun `an exit with an undrained node warns`() = run("halt").let { assertTrue("drain" in it, it) }
@@ -36,8 +48,8 @@ class DrainTest {
 object DrainProgram {
     @JvmStatic
     fun main(args: Array<String>) {
-        val (peer, ending) = args
-        val db = DistkvClient.connect("distkv://./data?ephemeral=true&join=$peer")
+        val (location, ending) = args
+        val db = DistkvClient.connect(location)
 
         fun awaitCopies(count: Int) {
             while (db.members().sumOf { it.replicas.toInt() } != count) Thread.sleep(10)

@@ -1,13 +1,41 @@
 package io.distkv
 
+import io.distkv.java.ConnectOptions
+import io.distkv.java.NodeOptions
 import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertFalse
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.assertThrows
 import org.junit.jupiter.api.io.TempDir
 import java.nio.file.Path
 
 class SecurityTest {
+    @Test
+    fun `a secret admits only those who have it, and is never shown`(): Unit = runBlocking {
+        val secret = "0123456789abcdef".repeat(2)
+        val settings = mapOf("secret" to secret)
+        val shown = mutableListOf<Any>()
+        Node.start(partitions = 1, settings = settings).use { node ->
+            Client.connect(node.address, settings = settings).use { db ->
+                db.put("key", "value")
+                shown.addAll(listOf(node, node.status(), db))
+            }
+            for (wrong in listOf(mapOf("secret" to secret.reversed()), emptyMap())) {
+                shown += assertThrows<DistkvException.Unauthenticated> { Client.connect(node.address, settings = wrong) }
+            }
+            for (invalid in listOf("", secret.take(31)).map { mapOf("secret" to it) }) {
+                shown += assertThrows<DistkvException.InvalidArgument> { Client.connect(node.address, settings = invalid) }
+                shown += assertThrows<DistkvException.InvalidArgument> { Node.start(settings = invalid) }
+            }
+        }
+        NodeOptions().settings(settings).let { shown.addAll(listOf(it, it.values)) }
+        ConnectOptions().settings(settings).let { shown.addAll(listOf(it, it.values)) }
+        for (text in shown.map { if (it is Throwable) it.stackTraceToString() else "$it" }) {
+            assertFalse("0123456789" in text || "9876543210" in text, text)
+        }
+    }
+
     @Test
     fun `a token allows what is granted until it is revoked`(@TempDir dir: Path): Unit = runBlocking {
         val cli = System.getProperty("distkv.cli")

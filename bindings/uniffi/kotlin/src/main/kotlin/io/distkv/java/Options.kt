@@ -107,7 +107,10 @@ public class ConnectOptions private constructor(@get:JvmSynthetic internal val v
 
     public fun settings(value: Map<String, String>): ConnectOptions = ConnectOptions(values.copy(settings = value.toMap()))
 
-    internal data class Values(val timeout: Duration = Client.TIMEOUT, val settings: Map<String, String> = emptyMap())
+    internal data class Values(val timeout: Duration = Client.TIMEOUT, val settings: Map<String, String> = emptyMap()) {
+        /** Omits the values of the settings, which may be a secret or a token. */
+        override fun toString(): String = "Values(settings=${settings.keys})"
+    }
 }
 
 /** Immutable options of `delete`. Each method returns a changed copy. */
@@ -234,7 +237,10 @@ public class NodeOptions private constructor(@get:JvmSynthetic internal val valu
         val partitions: Int? = null,
         val replicationFactor: Int? = null,
         val settings: Map<String, String> = emptyMap(),
-    )
+    ) {
+        /** Omits the values of the settings, which may be a secret or a token. */
+        override fun toString(): String = "Values(settings=${settings.keys})"
+    }
 }
 
 /** Immutable options of `putMany`. Each method returns a changed copy. */
