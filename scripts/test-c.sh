@@ -89,11 +89,19 @@ void f(distkv::client &client) { client.put_many({{"a", "b"}}).value(); }' | gre
     done
 }
 
-memcheck() {
-    # With a cache of stacks, valgrind attributes the memory of a running thread to one that has ended.
-    GLIBC_TUNABLES=glibc.pthread.stack_cache_size=0 timeout --foreground 300 valgrind --quiet --suppressions="$repo/bindings/c/distkv.supp" --leak-check=full --show-leak-kinds=definite,indirect,possible \
-        --errors-for-leak-kinds=definite,indirect,possible --num-callers=30 --error-exitcode=9 "$@"
+# `compile` covers g++ with C++17 and clang++ with C++20.
+other_standards() {
+    local compiler
+    for compiler in g++:c++20 g++:c++2b clang++:c++17 clang++:c++2b; do
+        "${compiler%:*}" "-std=${compiler#*:}" "${warnings[@]}" -fsyntax-only "-I$dist/include" \
+            "$repo/bindings/c/tests/cpp/conversions.cpp" || return
+    done
 }
+
+# With a cache of stacks, valgrind attributes the memory of a running thread to one that has ended.
+memcheck=(env GLIBC_TUNABLES=glibc.pthread.stack_cache_size=0 valgrind --quiet --suppressions="$repo/bindings/c/distkv.supp"
+    --leak-check=full '--show-leak-kinds=definite,indirect,possible' '--errors-for-leak-kinds=definite,indirect,possible'
+    --num-callers=30 --error-exitcode=9)
 # Whether a check ends a faulty program with its own exit code, and says what it found.
 caught() { # CODE WORDS COMMAND...
     local code=0
@@ -107,6 +115,7 @@ attempt 'exported symbols' symbols --dynamic libdistkv.so || true
 attempt 'global symbols of the static library' symbols --extern-only libdistkv.a || true
 attempt 'header alone, in C99, C11, C++11 and C++17, with gcc and clang' header_alone || true
 attempt 'discarding the results of keys is a warning' discarded_answers || true
+attempt 'conversions compile in C++17, C++20 and C++23' other_standards || true
 
 # Of its own, the sanitizer ends a program with 1, which a test might do as well.
 export ASAN_OPTIONS=exitcode=23
@@ -117,7 +126,7 @@ for fault in leak:'definitely lost':LeakSanitizer use_after_free:'Invalid read':
     IFS=: read -r name valgrind_says sanitizer_says <<<"$fault"
     source=bindings/c/tests/faulty/$name.c
     attempt "$source compiles" compile "$repo/$source" "$work/faulty" &&
-        attempt "$source is caught by valgrind" caught 9 "$valgrind_says" memcheck "$work/faulty" || true
+        attempt "$source is caught by valgrind" caught 9 "$valgrind_says" timeout --foreground 300 "${memcheck[@]}" "$work/faulty" || true
     attempt "$source compiles, sanitized" compile "$repo/$source" "$work/faulty" "${sanitize[@]}" &&
         attempt "$source is caught by the sanitizer" caught 23 "$sanitizer_says" "$work/faulty" || true
 done
@@ -144,17 +153,18 @@ sources=({examples/c,bindings/c/tests,"$work"/docs}/*.c {examples/cpp,bindings/c
     exit 1
 }
 examine() { # SOURCE
-    local source=$1 path program
+    local source=$1 path program run=(timeout --foreground 300)
+    [[ $source != "$work"/docs/first.* ]] || run=("$repo/scripts/test-quick-start.sh")
     path=$(realpath "$source")
     source=${source/#"$work/docs/"/docs: }
     program=$(mktemp "$work/program.XXXXXX")
     attempt "$source compiles" compile "$path" "$program" || return 0
-    attempt "$source" timeout --foreground 300 "$program" || true
+    attempt "$source" "${run[@]}" "$program" || true
     $full || return 0
-    attempt "$source, valgrind" memcheck "$program" || true
+    attempt "$source, valgrind" "${run[@]}" "${memcheck[@]}" "$program" || true
     attempt "$source compiles, sanitized" compile "$path" "$program" "${sanitize[@]}" || return 0
     # The sanitizer stands between a program and dlopen, which then does not know the program's rpath.
-    attempt "$source, sanitized" env LD_LIBRARY_PATH="$dist/lib" timeout --foreground 300 "$program" || true
+    attempt "$source, sanitized" env LD_LIBRARY_PATH="$dist/lib" "${run[@]}" "$program" || true
 }
 # As many at once as there are processors: valgrind has all threads of a program take turns on one. Each has a
 # process group, so that it hears of Ctrl-C, as programs that are tested expect, and can be stopped as a whole.

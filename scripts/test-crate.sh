@@ -30,7 +30,7 @@ cargo new --quiet --vcs none "$work/quickstart"
 cd "$work/quickstart"
 cp "$root/Cargo.lock" .
 cargo add --quiet distkv --no-default-features --features serde --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)"
-cargo add --quiet tokio --features macros,rt-multi-thread
+cargo add --quiet tokio --features macros,rt-multi-thread,signal
 printf '\n[features]\ndefault = ["distkv/rocksdb"]\n' >>Cargo.toml
 # All of the guide's examples compile, and its quick start runs.
 awk 'BEGIN { print "#![allow(dead_code)]" } /^```$/ { on = 0 } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
@@ -40,7 +40,8 @@ cargo vendor >config.toml 2>vendor.log || fail "$(cat vendor.log)"
 mv config.toml .cargo/
 
 export CARGO_HOME=$work/empty
-[[ $(cargo run --quiet --frozen) == *Vienna* ]] || fail 'the quick start did not store its key'
+cargo build --quiet --frozen
+"$root/scripts/test-quick-start.sh" "$CARGO_TARGET_DIR/debug/quickstart"
 echo 'ok      vendored build'
 
 cargo build --quiet --frozen --example abrupt_exit
@@ -52,7 +53,7 @@ done
 echo 'ok      exit with an open node'
 
 cp -r data before
-! cargo run --quiet --frozen --no-default-features 2>error || fail 'a build without RocksDB opened a data directory'
+! STORE_URL=./data timeout 3600 cargo run --quiet --frozen --no-default-features 2>error || fail 'a build without RocksDB opened a data directory'
 grep -q 'Unsupported.*rocksdb' error || fail "$(cat error)"
 diff -r before data
 echo 'ok      no data directory without RocksDB'

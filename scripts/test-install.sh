@@ -11,6 +11,14 @@ trap 'rm -rf "$work"' EXIT
 # All code of one kind in a manual.
 code() { awk -v begin="\`\`\`$1" '/^```$/ { on = 0 } on; $0 == begin { on = 1 }' "docs/$2.md"; }
 
+repo=$PWD
+run() { # PROGRAM
+    case ${1##*/} in
+    first | alone) "$repo/scripts/test-quick-start.sh" "$PWD/$1" ;;
+    *) "./$1" >/dev/null ;;
+    esac
+}
+
 .venv/bin/python -m venv "$work/python"
 PATH=$work/python/bin:$PATH PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1 bash -euc "$(code sh python)" >/dev/null
 code python python >"$work/manual.py"
@@ -30,14 +38,14 @@ for language in c cpp; do
     for source in *."$language"; do
         name=${source%.*}
         bash -euc "${compile//first/$name}"
-        LD_LIBRARY_PATH=$work/prefix/lib "./$name" >/dev/null
+        LD_LIBRARY_PATH=$work/prefix/lib run "$name"
         printf '%s\n' "add_executable($name $source)" "${settings//first/$name}" >>CMakeLists.txt
     done
     settings=${settings//distkv::distkv/distkv::static}
     printf '%s\n' "add_executable(alone first.$language)" "${settings//first/alone}" >>CMakeLists.txt
     { cmake -B build && cmake --build build; } >/dev/null
     for source in *."$language" alone; do
-        "build/${source%.*}" >/dev/null
+        run "build/${source%.*}"
     done
     if readelf -d build/alone | grep -F libdistkv; then
         echo 'FAILED: what is linked with distkv::static needs the library all the same' >&2

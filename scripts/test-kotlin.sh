@@ -15,11 +15,7 @@ awk -v room=$room '
     file { print >file }' docs/kotlin.md
 mvn --batch-mode --quiet install:install-file -Dfile=dist/kotlin/lib/distkv.jar -DpomFile=bindings/uniffi/kotlin/pom.xml
 mvn --batch-mode --quiet -f $room compile
-said=$(cd $room && java -cp 'target/classes:../lib/*' FirstKt)
-if [ "$said" != $'Ada\nuser/1 Ada\nuser/2 Grace' ]; then
-    printf 'test-kotlin: the program of docs/kotlin.md says something else:\n%s\n' "$said" >&2
-    exit 1
-fi
+scripts/test-quick-start.sh java -cp "$PWD/$room/target/classes:$PWD/dist/kotlin/lib/*" FirstKt
 echo 'test-kotlin: the program of docs/kotlin.md does what it says'
 
 room=dist/kotlin/java
@@ -27,8 +23,8 @@ rm -rf $room
 mkdir $room
 cp -r examples/java/{pom.xml,src,expected-output.txt} $room
 awk '/^```/ { on = ($0 == "```java"); next } on' docs/java.md >$room/First.java
+scripts/test-quick-start.sh java -cp "$PWD/dist/kotlin/lib/*" "$PWD/$room/First.java"
 cd $room
-java -cp '../lib/*' First.java | diff <(printf 'Ada\n1\n') -
 mvn --batch-mode --quiet compile dependency:copy-dependencies
 java -cp 'target/classes:target/dependency/*' com.example.Shop shop | diff expected-output.txt -
 echo 'test-kotlin: docs/java.md and examples/java print the expected output'

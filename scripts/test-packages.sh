@@ -57,10 +57,10 @@ try_jar() { # JAR
 try_dependency() {
     cargo init --quiet --vcs none --name quickstart
     cargo add --quiet distkv --git "$repository" --rev "$commit"
-    cargo add --quiet tokio --features macros,rt-multi-thread
+    cargo add --quiet tokio --features macros,rt-multi-thread,signal
     awk 'on && /^```$/ { exit } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
-    cargo run --quiet >output
-    grep -q Vienna output
+    cargo build --quiet
+    "$root/scripts/test-quick-start.sh" "$CARGO_TARGET_DIR/debug/quickstart"
 }
 
 [ $# -gt 0 ] || set -- wheel tarball jar sdist pip-git cargo-install cargo-dependency

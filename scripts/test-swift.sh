@@ -17,18 +17,14 @@ fi
     swift test --disable-swift-testing --package-path $room/distkv --scratch-path $room/build
 
 # Each piece of code in the page that has the name of a file.
-rm -rf $room/first/data $room/first/Sources
+rm -rf $room/first/Sources
 awk -v room=$room/first '
     /^```swift ./ { file = room "/" $2; system("mkdir -p $(dirname " file ")"); printf "" >file; next }
     /^```/ { file = "" }
     file { print >file }' docs/swift.md
 check() { # DIRECTORY
     scripts/swift.sh swift build --package-path "$1" --scratch-path "$1/.build"
-    said=$(cd "$1" && "$OLDPWD/scripts/swift.sh" .build/debug/first)
-    if [ "$said" != $'Ada\n6 3\n6 5' ]; then
-        printf 'test-swift: the program of docs/swift.md says something else:\n%s\n' "$said" >&2
-        exit 1
-    fi
+    scripts/swift.sh scripts/test-quick-start.sh "$(realpath "$1")/.build/debug/first"
 }
 check $room/first
 
