@@ -1,4 +1,4 @@
-"""One cluster of four programs, in Python, C++, Kotlin and Swift, each with a node inside.
+"""One cluster of four programs, in Python, C++, Kotlin and Swift, each with a node inside. They share a secret.
 
 They work off a queue that the cluster keeps. When a third of the jobs is done, one of the four is killed in the middle of a job,
 which another one does when the job's claim expires. A picture shows how far each job is, a table who did how many.
@@ -7,12 +7,14 @@ Exit status: 0 if each job was done once, else 1.
 """
 
 import argparse
+import subprocess
 import sys
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from urllib.parse import quote
 
 import distkv
 
@@ -62,21 +64,37 @@ def missing() -> dict[str, str]:
     return {note.stem: note.read_text().strip() for note in BUILT.glob("*.missing")}
 
 
-def worker(language: str) -> Command:
+def new_secret_file(home: Path) -> Path:
+    """Writes a new secret to a file that only its owner can read."""
+    path = home / "secret"
+    path.touch(mode=0o600)
+    path.write_bytes(subprocess.check_output([ROOT / "dist" / "bin" / "distkv", "secret", "new"]))
+    return path
+
+
+def location(member: Member, secret_file: Path) -> str:
+    """What a client of this member connects to."""
+    return f"distkv://{member.address}?secret_file={quote(str(secret_file))}"
+
+
+def worker(language: str, secret_file: Path) -> Command:
     """The command of the worker in a language."""
-    return lambda data_dir, join: [*WORKERS[language], data_dir, *join]
+    return lambda data_dir, join: [*WORKERS[language], data_dir, str(secret_file), *join]
 
 
 def run(home: Path, languages: Sequence[str], jobs: int) -> Result:
+    secret_file = new_secret_file(home)
     with Members(home) as members:
         cluster: list[Member] = []
         for language in languages:
-            cluster.append(members.start(language, worker(language), [member.address for member in cluster]))
+            join = [member.address for member in cluster]
+            cluster.append(members.start(language, worker(language, secret_file), join))
             say(f"{language} is ready: node {cluster[-1].id} at {cluster[-1].address}")
-        with distkv.connect(cluster[0].address, timeout=30) as client:
+        with distkv.connect(location(cluster[0], secret_file), timeout=30) as client:
             # Each newcomer gets its share at once: nobody works yet whom that could slow down.
             client.tune(moves_per_node=16)
-            wait_until_settled(cluster, lambda status: True)
+            located = [replace(member, address=location(member, secret_file)) for member in cluster]
+            wait_until_settled(located, lambda status: True)
             say(f"{len(cluster)} processes are one cluster, which gets {jobs} jobs")
             say(". is open, p taken by Python, P done by Python")
             began = time.monotonic()

@@ -17,9 +17,12 @@ MISSING = polyglot.missing()
 def test_a_worker_completes_and_counts_only_jobs_that_it_still_holds(language: str, tmp_path: Path) -> None:
     if language in MISSING:
         pytest.skip(f"no {language}: {MISSING[language]}")
+    secret_file = polyglot.new_secret_file(tmp_path)
     with Members(tmp_path) as members:
-        worker = members.start(language, polyglot.worker(language))
-        with distkv.connect(worker.address, timeout=30) as db:
+        worker = members.start(language, polyglot.worker(language, secret_file))
+        with pytest.raises(distkv.UnauthenticatedError):
+            distkv.connect(worker.address, timeout=30)
+        with distkv.connect(polyglot.location(worker, secret_file), timeout=30) as db:
             queue = db.queue("jobs")
             with db.watch(prefix="taken/") as events:
                 ids = {f"taken/{n}".encode(): queue.put(str(n)) for n in range(10)}

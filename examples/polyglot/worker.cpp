@@ -1,6 +1,6 @@
 // A job queue worker that is also a member of the cluster that stores the queue.
 //
-//     worker DIRECTORY [MEMBER...]
+//     worker DIRECTORY SECRET_FILE [MEMBER...]
 //
 // The worker claims a job, and commits its result together with the acknowledgement. README.md describes the protocol. The
 // Python, Kotlin and Swift workers are the same program.
@@ -45,13 +45,14 @@ static int work(const distkv::client &db)
 
 int main(int count, char **arguments)
 try {
-    if (count < 2) {
-        std::cerr << "usage: worker DIRECTORY [MEMBER...]\n";
+    if (count < 3) {
+        std::cerr << "usage: worker DIRECTORY SECRET_FILE [MEMBER...]\n";
         return 2;
     }
     distkv::node_options options;
     options.data_dir = arguments[1];
-    options.join.assign(arguments + 2, arguments + count);
+    options.settings = {{"secret_file", arguments[2]}};
+    options.join.assign(arguments + 3, arguments + count);
     auto node = distkv::node::open(options).value();
     auto db = node.client().value();
     std::cout << "ready node=" << node.id().value() << " listen=" << node.address().value()

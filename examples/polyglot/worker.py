@@ -1,6 +1,6 @@
 """A job queue worker that is also a member of the cluster that stores the queue.
 
-    worker.py DIRECTORY [MEMBER...]
+    worker.py DIRECTORY SECRET_FILE [MEMBER...]
 
 The worker claims a job, and commits its result together with the acknowledgement. README.md describes the protocol. The
 C++, Kotlin and Swift workers are the same program.
@@ -18,8 +18,8 @@ CLAIM_TTL = 3.0  # seconds until the job of a crashed worker is free again
 
 
 def main() -> None:
-    directory, *members = sys.argv[1:]
-    with distkv.Node(directory, join=members) as node, node.client() as db:
+    directory, secret_file, *members = sys.argv[1:]
+    with distkv.Node(directory, join=members, secret_file=secret_file) as node, node.client() as db:
         print(f"ready node={node.id} listen={node.address} cluster={node.cluster}", flush=True)
         print(f"{NAME} did {work(db)} jobs", flush=True)
         # The other workers need this member until they finish. Enter, or the end of the input, stops it.

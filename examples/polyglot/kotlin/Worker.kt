@@ -1,7 +1,7 @@
 /**
  * A job queue worker that is also a member of the cluster that stores the queue.
  *
- *     WorkerKt DIRECTORY [MEMBER...]
+ *     WorkerKt DIRECTORY SECRET_FILE [MEMBER...]
  *
  * The worker claims a job, and commits its result together with the acknowledgement. ../README.md describes the protocol. The
  * Python, C++ and Swift workers are the same program.
@@ -19,7 +19,7 @@ const val NAME = "Kotlin"
 val CLAIM_TTL = 3.seconds // until the job of a crashed worker is free again
 
 fun main(arguments: Array<String>) = runBlocking<Unit> {
-    Node.start(arguments[0], join = arguments.drop(1)).use { node ->
+    Node.start(arguments[0], join = arguments.drop(2), settings = mapOf("secret_file" to arguments[1])).use { node ->
         val db = node.client()
         println("ready node=${node.id} listen=${node.address} cluster=${node.cluster}")
         println("$NAME did ${work(db)} jobs")

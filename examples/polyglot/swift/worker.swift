@@ -1,6 +1,6 @@
 // A job queue worker that is also a member of the cluster that stores the queue.
 //
-//     worker DIRECTORY [MEMBER...]
+//     worker DIRECTORY SECRET_FILE [MEMBER...]
 //
 // The worker claims a job, and commits its result together with the acknowledgement. ../README.md describes the
 // protocol. The Python, C++ and Kotlin workers are the same program.
@@ -15,7 +15,8 @@ let claimTTL = Duration.seconds(3)  // until the job of a crashed worker is free
 struct Worker {
     static func main() async throws {
         let arguments = CommandLine.arguments
-        let node = try await Node.start(dataDir: arguments[1], join: Array(arguments[2...]))
+        let node = try await Node.start(
+            dataDir: arguments[1], join: Array(arguments[3...]), settings: ["secret_file": arguments[2]])
         let db = try node.client()
         print("ready node=\(node.id) listen=\(node.address) cluster=\(node.cluster)")
         fflush(nil)
