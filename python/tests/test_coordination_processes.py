@@ -156,6 +156,21 @@ def test_exit_releases_locks_and_revokes_leases(run, node, db):
     assert db.lock("exit", timeout=WAIT).release()
 
 
+def test_exit_during_an_outage_does_not_wait_for_each_lock(run, db, node):
+    program = """
+        import sys
+        import distkv
+
+        working, node = distkv.connect(sys.argv[1], timeout=30), distkv.Node()
+        db = distkv.connect(node.address, timeout=30)
+        held = [working.lock("outage", ttl=600)]
+        held += [it for n in range(200) for it in (db.lock(str(n), ttl=600), db.lease(600))]
+        node.close()
+    """
+    assert run(program, node.address).returncode == 0
+    assert db.lock("outage", timeout=WAIT).release()
+
+
 @pytest.mark.parametrize("call", ["next(watch)", "watch.next(600)", "db.lock('k', ttl=600)", "lock.wait_lost()"])
 def test_ctrl_c_interrupts_a_wait_and_loses_nothing(run, call):
     program = f"""

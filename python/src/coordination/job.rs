@@ -11,7 +11,7 @@ use pyo3::types::{PyBytes, PyString, PyTuple, PyType};
 
 use crate::client::{Client, object};
 use crate::convert::{self, argument};
-use crate::coordination::renewable::{SHUTDOWN_WAIT, native_handle, wait_lost};
+use crate::coordination::renewable::{native_handle, wait_at_exit, wait_lost};
 use crate::runtime::errors::guard;
 use crate::runtime::handle::{Handle, Resource, get};
 
@@ -22,7 +22,7 @@ impl Resource for api::Job {
     fn close(&self) -> Result<()> {
         if !self.has_ended() {
             let outcome = Python::try_attach(|py| outcome_at_exit(py).ok()).flatten();
-            drop(self.end_block(outcome.unwrap_or(JobOutcome::Released)).wait_for(SHUTDOWN_WAIT));
+            wait_at_exit(self.end_block(outcome.unwrap_or(JobOutcome::Released)));
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Drop for Job {
                     && attempts(py)?.call_method0("program_has_ended")?.is_truthy()?
                 {
                     let outcome = outcome_at_exit(py)?;
-                    py.detach(|| drop(job.end_block(outcome).wait_for(SHUTDOWN_WAIT)));
+                    py.detach(|| wait_at_exit(job.end_block(outcome)));
                 }
                 Ok(())
             }));

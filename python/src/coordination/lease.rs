@@ -10,7 +10,7 @@ use pyo3::types::{PyBool, PyInt, PyTuple};
 use crate::client::{Client, object};
 use crate::convert::{self, argument};
 use crate::coordination::misuse;
-use crate::coordination::renewable::{DEFAULT_TTL, SHUTDOWN_WAIT, exit, native_handle, wait_lost};
+use crate::coordination::renewable::{DEFAULT_TTL, exit, native_handle, wait_at_exit, wait_lost};
 use crate::runtime::errors::{guard, raise};
 use crate::runtime::handle::{Handle, Resource, get};
 
@@ -19,7 +19,7 @@ impl Resource for api::Lease {
     const LOGS: bool = false;
 
     fn close(&self) -> Result<()> {
-        drop(self.revoke().wait_for(SHUTDOWN_WAIT));
+        wait_at_exit(self.revoke());
         Ok(())
     }
 }

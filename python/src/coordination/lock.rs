@@ -11,7 +11,7 @@ use pyo3::types::{PyBytes, PyTuple, PyType};
 use crate::client::{Client, object, plain_object};
 use crate::convert::{self, argument};
 use crate::coordination::misuse;
-use crate::coordination::renewable::{DEFAULT_TTL, SHUTDOWN_WAIT, exit, native_handle, wait_lost};
+use crate::coordination::renewable::{DEFAULT_TTL, exit, native_handle, wait_at_exit, wait_lost};
 use crate::runtime::errors::{guard, raise};
 use crate::runtime::handle::{Handle, Resource, get};
 
@@ -20,7 +20,7 @@ impl Resource for api::Lock {
     const LOGS: bool = false;
 
     fn close(&self) -> Result<()> {
-        drop(self.release().wait_for(SHUTDOWN_WAIT));
+        wait_at_exit(self.release());
         Ok(())
     }
 }

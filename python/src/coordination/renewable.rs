@@ -1,6 +1,7 @@
 //! Code shared by leases, locks and jobs, which are renewed in the background and can be lost.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use kvcore::api::Op;
 use pyo3::intern;
@@ -16,7 +17,18 @@ use crate::runtime::wait::{wait, wait_for};
 pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
 /// How long interpreter shutdown waits to end a lease, lock or claim. After that, its TTL ends it.
-pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+/// Waits for such an end. Once one has timed out, the others run in the background until their client closes, so that
+/// an outage does not delay the exit by a second for each.
+pub fn wait_at_exit<T: Send + 'static>(ending: Op<T>) {
+    static TIMED_OUT: AtomicBool = AtomicBool::new(false);
+    let began = Instant::now();
+    if !TIMED_OUT.load(Ordering::Relaxed) {
+        drop(ending.wait_for(SHUTDOWN_WAIT));
+        TIMED_OUT.fetch_or(began.elapsed() >= SHUTDOWN_WAIT, Ordering::Relaxed);
+    }
+}
 
 /// The native handle inside a lease, lock or job of `distkv.aio`; any other object unchanged.
 pub fn native_handle<'py>(arg: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
