@@ -527,7 +527,7 @@ void distkv_options_free(distkv_options *options);
  * Sets a node or client option by name, replacing any earlier value. Since API version 2.
  *
  * @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
- *              client: the "tls_" settings with "tls_server_name", "token", "cluster_name", or "timeout", which
+ *              client: "secret", "secret_file", the "tls_" settings, "token", "cluster_name", or "timeout", which
  *              applies to opening it and becomes the default for its operations.
  * @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
  *              separated by commas, a string or a path. It is copied. Ranges are validated on opening.

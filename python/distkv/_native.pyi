@@ -65,6 +65,7 @@ __all__ = [
     "deliver_sigterm",
     "drain_children",
     "end_logs",
+    "is_ephemeral",
     "logs_draining",
     "open",
     "print_logs",
@@ -106,6 +107,7 @@ def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[
         the keywords: `distkv://HOST:PORT,HOST:PORT?tls_dir=DIR`. Or a directory, which is opened as a shared
         store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`.
     timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
+    secret, secret_file: the cluster's secret, or a file with it; enables TLS, and gives full access.
     tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
     tls_ca, tls_cert, tls_key: the same files, one by one.
     token: a user's token, in place of a certificate; needs TLS.
@@ -174,6 +176,9 @@ def deliver_sigterm() -> None:
 
 def drain_children() -> None:
     """Makes the forked children drain, and waits while they do, which their `drain_timeout` limits."""
+
+def is_ephemeral(location: str) -> bool:
+    """Whether opening the location starts an ephemeral node."""
 
 def run(arguments: Sequence[str]) -> int:
     """Runs the CLI and returns its exit code. The first argument is the program name."""

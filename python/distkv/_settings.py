@@ -12,6 +12,8 @@ _DEFAULTS = {"listen": "127.0.0.1:0", "join": (), "bootstrap": False, "weight": 
 
 
 class _TlsSettings(TypedDict, total=False):
+    secret: str | list[str] | tuple[str, ...] | None
+    secret_file: FilePath | None
     tls_dir: FilePath | None
     tls_ca: FilePath | None
     tls_cert: FilePath | None
@@ -26,6 +28,7 @@ class Settings(_TlsSettings, total=False):
 
     listen: str
     join: Addresses
+    peers: Addresses | None
     cluster_name: str | None
     partitions: int | Literal["auto"] | None
     replication_factor: int | None

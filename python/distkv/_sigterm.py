@@ -26,7 +26,7 @@ def prepare() -> None:
 
 def prepare_at(location: object) -> None:
     """The same, if the location is that of an ephemeral node."""
-    if isinstance(location, str) and "ephemeral=true" in location:
+    if isinstance(location, str) and _native.is_ephemeral(location):
         prepare()
 
 

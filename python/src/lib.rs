@@ -60,6 +60,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(exports::size_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(exports::timeout_seconds, module)?)?;
     module.add_function(wrap_pyfunction!(exports::to_bytes, module)?)?;
+    module.add_function(wrap_pyfunction!(convert::settings::is_ephemeral, module)?)?;
     module.add_function(wrap_pyfunction!(misuse::warn_of_deleting, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;

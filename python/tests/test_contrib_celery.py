@@ -129,6 +129,17 @@ def test_reports_hide_tokens_and_ssl_gets_a_warning(caplog):
     assert caplog.text.count("broker_use_ssl has no effect") == 1
 
 
+def test_a_secret_is_passed_on_and_hidden():
+    secret = "0123456789abcdef" * 4
+    with distkv.Node(secret=secret) as node, Celery(broker=f"distkv://{node.address}", set_as_current=False) as app:
+        app.conf.update(broker_transport_options={"secret": [secret]})
+        app.send_task("task")
+        assert node.client().count("_queues/")
+        app.conf.update(other=f"distkv://a:1?secret={secret}&token={secret}")
+        _secrets.redact_stats()
+        assert secret not in app.bugreport() + str(ConnectionStep(Mock()).info(Mock(connection=app.connection())))
+
+
 @pytest.mark.parametrize(
     ("settings", "is_quick"),
     [

@@ -41,16 +41,14 @@ pub fn builder() -> Builder {
 /// # Ok(()) }
 /// ```
 ///
-/// The instances of a service all get the same settings, apart from their own address:
+/// The instances of a service all get the same settings:
 ///
 /// ```no_run
-/// # async fn start(ip: &str) -> distkv::Result<()> {
+/// # async fn start() -> distkv::Result<()> {
 /// let db = distkv::builder()
 ///     .data_dir("/var/lib/shop")
-///     .listen(format!("{ip}:7400"))
-///     .join(["shop-peers:7400"])
-///     .bootstrap_expect(3)
-///     .ephemeral(true)
+///     .set("peers", "shop-peers:7400")
+///     .set("secret_file", "/run/secrets/shop")
 ///     .open()
 ///     .await?;
 /// // Serve until SIGTERM, for which distkv installs no handler. Then:

@@ -1,13 +1,15 @@
 //! Options for nodes, clients, calls and scans. Unset options have the core's defaults.
 
 use std::collections::HashMap;
+use std::fmt;
 
 use kvcore::api::{self, Error, Kind, Result, SettingScope, Settings};
 
 use crate::number::{narrow_optional, optional_time, time};
 
 /// A node's startup options.
-#[derive(Clone, Debug, uniffi::Record)]
+#[derive(Clone, uniffi::Record)]
+#[uniffi::export(Debug)]
 pub struct NodeOptions {
     /// The directory for the node's identity, log and data. None: in memory only.
     #[uniffi(default = None)]
@@ -91,7 +93,10 @@ impl NodeOptions {
     /// `InvalidArgument` for a number that the core's types cannot hold.
     pub(crate) fn config(self) -> Result<api::NodeOptions> {
         let mut settings = Settings::new(SettingScope::Node);
-        settings.set("listen", self.listen)?;
+        // The parameter's default must not keep `peers` from choosing the address.
+        if self.listen != "127.0.0.1:0" || !self.settings.contains_key("peers") {
+            settings.set("listen", self.listen)?;
+        }
         settings.set_some("advertise", self.advertise)?;
         settings.set_some("data_dir", self.data_dir)?;
         settings.set("join", self.join)?;
@@ -125,6 +130,18 @@ impl NodeOptions {
     }
 }
 
+/// Omits the values of the settings, which may be a secret. It is also the record's description in Kotlin and Swift.
+impl fmt::Debug for NodeOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeOptions")
+            .field("data_dir", &self.data_dir)
+            .field("listen", &self.listen)
+            .field("join", &self.join)
+            .field("settings", &self.settings.keys())
+            .finish_non_exhaustive()
+    }
+}
+
 /// The configuration of the node behind `open`.
 ///
 /// # Errors
@@ -142,13 +159,23 @@ pub(crate) fn store_config(
 }
 
 /// A client's connection options.
-// Not `Debug`: the settings may hold a token.
 #[derive(Clone, uniffi::Record)]
+#[uniffi::export(Debug)]
 pub struct ClientOptions {
     /// The timeout for connecting, and the default timeout of each call.
     pub timeout_ms: i64,
     /// Any other client option by name.
     pub settings: HashMap<String, String>,
+}
+
+/// Omits the values of the settings, which may be a secret or a token.
+impl fmt::Debug for ClientOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientOptions")
+            .field("timeout_ms", &self.timeout_ms)
+            .field("settings", &self.settings.keys())
+            .finish()
+    }
 }
 
 impl ClientOptions {

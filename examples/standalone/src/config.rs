@@ -15,7 +15,7 @@ use kvcore::api::{
 };
 use toml::{Spanned, Value};
 
-use crate::args::environment::variable;
+use crate::args::environment::{SECRETS, has_variable, variable};
 use crate::args::seconds::Seconds;
 use crate::errors::bad_file;
 use crate::logging::LogFormat;
@@ -126,6 +126,9 @@ impl Settings {
             lower.values.remove(DATA_DIR);
             lower.in_memory = None;
         }
+        if SECRETS.iter().any(|name| self.values.contains_key(name)) {
+            lower.values.retain(|name, _| !SECRETS.contains(name));
+        }
         lower.values.extend(self.values);
         Settings {
             values: lower.values,
@@ -154,7 +157,9 @@ impl Settings {
         }
         let mut settings = api::Settings::new(SettingScope::Node);
         let defaults = DEFAULTS.map(|(name, text)| (name, SettingValue::from(text)));
-        for (name, value) in defaults.into_iter().chain(self.values) {
+        let has_peers = self.values.contains_key("peers");
+        let defaults = defaults.into_iter().filter(|(name, _)| !(has_peers && *name == "listen"));
+        for (name, value) in defaults.chain(self.values) {
             if !(in_memory && name == DATA_DIR) {
                 settings.set(name, value)?;
             }
@@ -216,10 +221,11 @@ fn parse_log_format(text: &str) -> std::result::Result<LogFormat, &'static str> 
 fn flag(setting: &'static Setting) -> Arg {
     let default = DEFAULTS.iter().find(|(name, _)| *name == setting.name);
     let default = default.map_or(setting.default, |(_, text)| text);
+    let env = has_variable(setting.name).then(|| format!(" [env: {}]", variable(setting.name)));
     let arg = Arg::new(setting.name)
         .long(setting.name.replace('_', "-"))
         .value_name(setting.value_name)
-        .help(format!("{} [env: {}] [default: {default}]", setting.help, variable(setting.name)));
+        .help(format!("{}{} [default: {default}]", setting.help, env.unwrap_or_default()));
     match setting.value_type() {
         SettingType::Bool => {
             switch(arg).value_parser(BoolValueParser::new().map(SettingValue::Bool))
@@ -228,6 +234,10 @@ fn flag(setting: &'static Setting) -> Arg {
             .value_hint(clap::ValueHint::AnyPath)
             .value_parser(PathBufValueParser::new().map(SettingValue::Path)),
         SettingType::Addresses => arg.action(ArgAction::Append).value_delimiter(','),
+        // Otherwise the usage error would quote a secret that begins with a hyphen.
+        _ if setting.name == "secret" => {
+            arg.allow_hyphen_values(true).value_parser(move |text: &str| from_text(setting, text))
+        }
         _ => arg.value_parser(move |text: &str| from_text(setting, text)),
     }
 }
@@ -266,6 +276,10 @@ fn from_toml(setting: &Setting, value: &Value) -> std::result::Result<SettingVal
         (Type::Addresses, Value::Array(items)) => {
             let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
             items.map(addresses).ok_or_else(wrong_type)
+        }
+        (Type::Text, Value::Array(items)) if setting.name == "secret" => {
+            let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
+            items.map(|items| items.join(",").into()).ok_or_else(wrong_type)
         }
         _ => Err(wrong_type()),
     }

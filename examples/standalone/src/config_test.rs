@@ -57,6 +57,8 @@ const EVERYTHING: &str = r#"
     archive_interval = 5
     archive_retention = 3600
     tls_server_name = "app.example"
+    secret = ["old", "new"]
+    secret_file = "/secret"
     tls_dir = "/tls"
     tls_ca = "/ca.pem"
     tls_cert = "/cert.pem"
@@ -69,6 +71,24 @@ const EVERYTHING: &str = r#"
     disable_request_metrics = true
     log_format = "json"
 "#;
+
+/// It cannot be combined with `join`.
+const PEERS: &str = "peers = ['shop:7400']\nsecret_file = '/secret'";
+
+#[test]
+fn peers_replace_the_default_listen_address() {
+    assert_eq!(file(PEERS).unwrap(), flags(&["--peers=shop:7400", "--secret-file=/secret"]));
+    let options = file(PEERS).unwrap().node_config().unwrap();
+    assert_eq!(options.listen, NodeOptions::default().listen);
+    assert!(options.ephemeral && options.join == ["shop:7400"]);
+}
+
+#[test]
+fn a_secret_overrides_both_keys_of_a_lower_source() {
+    let options = flags(&["--secret", "-text"]).over(file(PEERS).unwrap()).node_config().unwrap();
+    assert!(options.tls.is_enabled() && options.tls.secret_file.is_none());
+    assert!(!format!("{options:?}").contains("-text"));
+}
 
 #[test]
 fn the_file_and_flags_are_equivalent() {
@@ -109,6 +129,8 @@ fn the_file_and_flags_are_equivalent() {
         "--archive-interval=5",
         "--archive-retention=3600",
         "--tls-server-name=app.example",
+        "--secret=old,new",
+        "--secret-file=/secret",
         "--tls-dir=/tls",
         "--tls-ca=/ca.pem",
         "--tls-cert=/cert.pem",
@@ -129,7 +151,7 @@ fn every_key_can_come_from_the_environment() {
     let environment = Settings::from_environment(|name| {
         let start = format!("{name} = ");
         let value = EVERYTHING.lines().find_map(|line| line.trim().strip_prefix(start.as_str()))?;
-        Some(value.replace(['"', '[', ']'], "").into())
+        Some(value.replace(['"', '[', ']', ' '], "").into())
     });
     assert_eq!(environment.unwrap(), file(EVERYTHING).unwrap());
 }
@@ -158,7 +180,8 @@ fn flags_and_file_keys_match() {
     for flag in Flags::command().get_arguments().filter_map(|flag| flag.get_long()) {
         let key = flag.replace('-', "_");
         assert!(error.contains(&format!("`{key}`")), "{key} is missing in: {error}");
-        assert!(EVERYTHING.contains(&format!("{key} = ")), "{key} is not tested");
+        let tested = [EVERYTHING, PEERS].iter().any(|it| it.contains(&format!("{key} = ")));
+        assert!(tested, "{key} is not tested");
     }
 }
 

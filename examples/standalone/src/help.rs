@@ -21,7 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Data placement",
         &["plan", "tune", "pause", "resume", "split", "transfer", "colocate", "colocations"],
     ),
-    ("Access control", &["certs", "user", "role", "token", "quota", "disconnect"]),
+    ("Access control", &["secret", "certs", "user", "role", "token", "quota", "disconnect"]),
     ("Help and shell setup", &["completion", "man", "help"]),
 ];
 

@@ -4,7 +4,7 @@
 //!
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
 //! closes the node on a signal or after it leaves the cluster. `drain`, `verify`, `inspect`, `salvage` and
-//! `restore --data-dir` work on files; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
+//! `restore --data-dir` work on files; `secret`, `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
 //! `status --watch`, `dump`, `load`, `backup`, `restore` and `lock` run until their work is complete, and `watch` and `queue work` until they are stopped.
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
@@ -247,6 +247,9 @@ enum Command {
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
     Upgrade(cluster::upgrade::Upgrade),
+    /// Generate the secret that secures a cluster, or export its CA certificate.
+    #[command(subcommand)]
+    Secret(security::secret::Secret),
     /// Create a CA, and certificates for nodes and clients.
     #[command(subcommand)]
     Certs(security::certs::Certs),
@@ -286,9 +289,12 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Err(error) => {
             let has_control =
                 |text: &OsString| text.to_string_lossy().contains(terminal::is_control);
-            if error.use_stderr() && arguments.iter().any(has_control) {
-                // clap would repeat the argument unescaped.
-                output::report::eprint_line(error.to_string().trim_end());
+            let text = args::credentials::redact(error.to_string(), &arguments);
+            if error.use_stderr()
+                && (arguments.iter().any(has_control) || text != error.to_string())
+            {
+                // clap would repeat the argument as it is.
+                output::report::eprint_line(text.trim_end());
             } else {
                 // If the stream is closed, the exit status still reports the failure.
                 drop(error.print());
@@ -344,6 +350,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Pause(pause) => pause.run(true),
         Command::Resume(resume) => resume.run(false),
         Command::Upgrade(upgrade) => upgrade.run(),
+        Command::Secret(secret) => secret.run(),
         Command::Certs(certs) => certs.run(),
         Command::User(user) => user.run(),
         Command::Role(role) => role.run(),

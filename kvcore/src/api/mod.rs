@@ -94,6 +94,8 @@ pub use crate::types::access::{
     ADMIN_ROLE, AccessChange, AccessList, BACKUP_ROLE, Grant, NODE_USER, Permission, ROOT_USER,
     RoleInfo, UserInfo, check_name,
 };
+#[doc(hidden)]
+pub use crate::types::config::new_secret;
 pub use crate::types::config::{
     ArchiveOptions, BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale,
     Retune, Scaling, ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,

@@ -14,20 +14,19 @@ use crate::types::{Error, Kind, Result};
 impl Target {
     fn security(&self) -> Result<Security> {
         let recorded;
-        let (tls, token, same_user_server, dir) = match self {
-            Target::Cluster(credentials) => {
-                (&credentials.tls, credentials.token.as_ref(), false, None)
-            }
+        let (tls, token, store) = match self {
+            Target::Cluster(credentials) => (&credentials.tls, credentials.token.as_ref(), None),
             Target::SharedStore(options) => {
                 recorded = with_recorded_settings(NodeOptions::clone(options))?;
-                (&recorded.tls, None, recorded.same_user_only, recorded.data_dir.as_deref())
+                (&recorded.tls, None, Some(&recorded))
             }
         };
         Ok(Security {
             tls: tls.is_enabled().then(|| Certificates::read(tls.clone(), None)).transpose()?,
             token: token.map(|token| token.trim().into()),
-            same_user_server,
-            host_keys: dir.map(SharedFile::keys),
+            allow_plaintext: store.is_some_and(|it| it.allow_plaintext),
+            same_user_server: store.is_some_and(|it| it.same_user_only),
+            host_keys: store.and_then(|it| it.data_dir.as_deref()).map(SharedFile::keys),
             ..Security::default()
         })
     }

@@ -75,8 +75,10 @@ async fn connect(
 ) -> Result<(Pool, Router)> {
     let name = options.cluster_name.clone();
     let options = blocking(move || with_recorded_settings(options)).await?;
-    let security = Security {
+    let mut security = Security {
         tls: Certificates::load(&options.tls, None).await?,
+        // While a cluster moves to TLS, some of its nodes have none yet.
+        allow_plaintext: options.allow_plaintext,
         // Another user could take the port of a host that has died.
         same_user_server: options.same_user_only,
         host_keys: options.data_dir.as_deref().map(SharedFile::keys),
@@ -95,6 +97,10 @@ async fn connect(
                 "the node of the shared store to answer address=`{}` data_dir=`{dir}`",
                 host.address
             ));
+            // The files may have changed while the node was starting.
+            if let Ok(current) = Certificates::load(&options.tls, None).await {
+                security.tls = current;
+            }
             let identity = Identity { cluster: Some(host.cluster), ..Identity::default() };
             let pool = Pool::with_security(
                 identity,
@@ -126,7 +132,14 @@ async fn connect(
         () = start_expired(&options) => None,
     };
     let Some(connected) = connected else {
-        let cause = "the process that hosts the shared store does not answer; check that it is not stopped or in another network namespace";
+        let cause = match *hosts.borrow() {
+            Some(_) => {
+                "the process that hosts the shared store does not answer; check that it is not stopped or in another network namespace"
+            }
+            None => {
+                "the node of the shared store has not started; the process that runs it logs the cause, unless that process is stopped"
+            }
+        };
         let error = Error::new(Kind::Unavailable, cause);
         return Err(failure.into_iter().fold(error, Error::because));
     };

@@ -45,6 +45,8 @@ pub trait Monitored: Send + Sync + 'static {
     fn can_serve(&self) -> bool {
         self.is_ready()
     }
+    /// Notes that a readiness probe has arrived.
+    fn probed(&self) {}
     /// Its metrics, in the Prometheus text format.
     fn metrics(&self) -> BoxFuture<'static, Result<String>>;
     /// The data of the status page, as JSON.
@@ -90,6 +92,9 @@ async fn respond(node: &dyn Monitored, method: &Method, path: &str) -> Response<
         true => (StatusCode::OK, "ok\n".into()),
         false => (StatusCode::SERVICE_UNAVAILABLE, problem.into()),
     };
+    if ["/readyz", "/servez"].contains(&path) {
+        node.probed();
+    }
     let mut content_type = TEXT;
     let (status, body) = match path {
         _ if ![Method::GET, Method::HEAD].contains(method) => {

@@ -59,6 +59,7 @@ mod when_woken;
 pub use accepted::Accepted;
 pub use cluster_time::ClusterTime;
 pub use gateway::{Call, CoordinationGateway, Gateway, QueuesGateway, Reply};
+pub(crate) use grpc::Resolver;
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};
@@ -66,6 +67,7 @@ pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;
 pub(crate) use pool::{slots::RelaysTo, spares::Spares};
+pub(crate) use security::secret_ca_bundle;
 pub use security::{Certificates, HostKey, HostKeys, Security};
 
 // Released names.

@@ -57,9 +57,13 @@ impl TokenHash {
 
 /// A new token, `dkv_ID_SECRET`, and its id.
 pub(crate) fn new_token() -> Result<(String, String)> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let id = hex(&secret::<8>()?);
     Ok((format!("dkv_{id}_{}", hex(&secret::<32>()?)), id))
+}
+
+/// Lower-case hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Bytes from the operating system's random number generator.

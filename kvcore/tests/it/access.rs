@@ -12,105 +12,118 @@ use crate::tls_cluster::{Login, TestCa, TlsCluster};
 
 #[test]
 fn users_do_not_share_retry_sessions() {
-    let cluster = TlsCluster::start(2);
-    block_on(async {
-        let (a, b) = (
-            cluster.user("a", Permission::Write, "a").await,
-            cluster.user("b", Permission::Write, "b").await,
-        );
-        let not_after_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 300_000;
-        let put = async |node, login, key: &'static str, sequence| {
-            let attempt =
-                Some(Attempt { session: 7, sequence, lowest_unanswered: sequence, not_after_ms });
-            let request = PutRequest { key: key.into(), attempt, ..PutRequest::default() };
-            KvClient::new(cluster.connect(node, login).channel)
-                .put(request)
-                .await
-                .unwrap()
-                .into_inner()
-                .revision
-        };
-        let first = put(0, &a, "a", 1).await;
-        assert_ne!(put(0, &b, "b", 1).await, first, "b must not get a's response");
-        put(0, &b, "b", 100).await;
-        assert_eq!(put(1, &a, "a", 1).await, first, "a's retry is still recognized, at any node");
-    });
+    for cluster in TlsCluster::both(2) {
+        block_on(async {
+            let (a, b) = (
+                cluster.user("a", Permission::Write, "a").await,
+                cluster.user("b", Permission::Write, "b").await,
+            );
+            let not_after_ms =
+                std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 300_000;
+            let put = async |node, login, key: &'static str, sequence| {
+                let attempt = Some(Attempt {
+                    session: 7,
+                    sequence,
+                    lowest_unanswered: sequence,
+                    not_after_ms,
+                });
+                let request = PutRequest { key: key.into(), attempt, ..PutRequest::default() };
+                KvClient::new(cluster.connect(node, login).channel)
+                    .put(request)
+                    .await
+                    .unwrap()
+                    .into_inner()
+                    .revision
+            };
+            let first = put(0, &a, "a", 1).await;
+            assert_ne!(put(0, &b, "b", 1).await, first, "b must not get a's response");
+            put(0, &b, "b", 100).await;
+            assert_eq!(
+                put(1, &a, "a", 1).await,
+                first,
+                "a's retry is still recognized, at any node"
+            );
+        });
+    }
 }
 
 #[test]
 fn a_forbidden_put_does_not_fail_those_batched_with_it() {
-    let cluster = TlsCluster::start(1);
-    block_on(async {
-        cluster.user("a", Permission::Write, "0").await;
-        let client = cluster.client(&cluster.nodes[0].address(), "a").await.unwrap();
-        let puts: Vec<_> = (0..100)
-            .map(|n| client.put(format!("{}/{n}", n % 2).into(), "v".into(), long_timeout()))
-            .collect();
-        for (n, put) in puts.into_iter().enumerate() {
-            assert_eq!(
-                put.await.err().map(|error| error.kind()),
-                (n % 2 == 1).then_some(Kind::PermissionDenied)
-            );
-        }
-    });
-    assert_eq!(get(&cluster.admin(), "1/1").unwrap(), None);
+    for cluster in TlsCluster::both(1) {
+        block_on(async {
+            cluster.user("a", Permission::Write, "0").await;
+            let client = cluster.client(&cluster.nodes[0].address(), "a").await.unwrap();
+            let puts: Vec<_> = (0..100)
+                .map(|n| client.put(format!("{}/{n}", n % 2).into(), "v".into(), long_timeout()))
+                .collect();
+            for (n, put) in puts.into_iter().enumerate() {
+                assert_eq!(
+                    put.await.err().map(|error| error.kind()),
+                    (n % 2 == 1).then_some(Kind::PermissionDenied)
+                );
+            }
+        });
+        assert_eq!(get(&cluster.admin(), "1/1").unwrap(), None);
+    }
 }
 
 #[test]
 fn a_revocation_ends_an_open_scan() {
-    let cluster = TlsCluster::start(1);
-    block_on(async {
-        cluster.user("a", Permission::ReadWrite, "").await;
-        let token = cluster.admin().create_token("a", long_timeout()).await.unwrap();
-        let connection = cluster.connect(0, &Login::Token(token.clone()));
-        let mut client = KvClient::new(connection.channel.clone());
-        // The first request exceeds the read limit before authentication.
-        for n in 0..16 {
-            let put = PutRequest {
-                key: n.to_string().into(),
-                value: vec![0; 1 << 20].into(),
-                ..PutRequest::default()
-            };
-            client.put(connection.request(put)).await.unwrap();
-        }
-        let mut pages =
-            client.scan(connection.request(ScanRequest::default())).await.unwrap().into_inner();
-        pages.message().await.unwrap().unwrap();
-        cluster.change(AccessChange::RevokeToken { id: token }).await;
-        let end = loop {
-            match pages.message().await {
-                Ok(page) => assert!(page.is_some(), "the scan ran to its end"),
-                Err(status) => break status.code(),
+    for cluster in TlsCluster::both(1) {
+        block_on(async {
+            cluster.user("a", Permission::ReadWrite, "").await;
+            let token = cluster.admin().create_token("a", long_timeout()).await.unwrap();
+            let connection = cluster.connect(0, &Login::Token(token.clone()));
+            let mut client = KvClient::new(connection.channel.clone());
+            // The first request exceeds the read limit before authentication.
+            for n in 0..16 {
+                let put = PutRequest {
+                    key: n.to_string().into(),
+                    value: vec![0; 1 << 20].into(),
+                    ..PutRequest::default()
+                };
+                client.put(connection.request(put)).await.unwrap();
             }
-        };
-        assert_eq!(end, Code::Unauthenticated);
-    });
+            let mut pages =
+                client.scan(connection.request(ScanRequest::default())).await.unwrap().into_inner();
+            pages.message().await.unwrap().unwrap();
+            cluster.change(AccessChange::RevokeToken { id: token }).await;
+            let end = loop {
+                match pages.message().await {
+                    Ok(page) => assert!(page.is_some(), "the scan ran to its end"),
+                    Err(status) => break status.code(),
+                }
+            };
+            assert_eq!(end, Code::Unauthenticated);
+        });
+    }
 }
 
 #[test]
 fn a_node_that_could_miss_a_revocation_serves_only_root() {
-    let cluster = TlsCluster::start(2);
-    let user = block_on(cluster.user("a", Permission::Read, ""));
-    let stale_read = |login: &Login| {
-        block_on(async {
-            let request = GetRequest {
-                key: "k".into(),
-                consistency: Consistency::Stale.into(),
-                nearest: true,
-            };
-            KvClient::new(cluster.connect(0, login).channel)
-                .get(request)
-                .await
-                .err()
-                .map(|status| status.code())
-        })
-    };
-    assert_eq!(stale_read(&user), None);
-    cluster.nodes[1].close().unwrap();
-    // The documented bound. A slower machine only makes the last confirmation older.
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    assert_eq!(stale_read(&user), Some(Code::Unavailable));
-    assert_eq!(stale_read(&cluster.ca.login("root")), None);
+    for cluster in TlsCluster::both(2) {
+        let user = block_on(cluster.user("a", Permission::Read, ""));
+        let stale_read = |login: &Login| {
+            block_on(async {
+                let request = GetRequest {
+                    key: "k".into(),
+                    consistency: Consistency::Stale.into(),
+                    nearest: true,
+                };
+                KvClient::new(cluster.connect(0, login).channel)
+                    .get(request)
+                    .await
+                    .err()
+                    .map(|status| status.code())
+            })
+        };
+        assert_eq!(stale_read(&user), None);
+        cluster.nodes[1].close().unwrap();
+        // The documented bound. A slower machine only makes the last confirmation older.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        assert_eq!(stale_read(&user), Some(Code::Unavailable));
+        assert_eq!(stale_read(&cluster.ca.login("root")), None);
+    }
 }
 
 #[test]
@@ -187,24 +200,25 @@ fn host_names_keys_and_the_kind_of_certificate_are_verified() {
 
 #[test]
 fn a_client_refuses_a_server_with_a_user_certificate() {
-    let cluster = TlsCluster::start(1);
-    block_on(async {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, tls) =
-            (listener.local_addr().unwrap().to_string(), cluster.ca.server("root"));
-        let serve = async {
-            let mut open = Vec::new();
-            loop {
-                open.push(tls.accept(listener.accept().await.unwrap().0).await);
-            }
-        };
-        let error = tokio::select! {
-            connected = cluster.client(&address, "root") => connected.err().unwrap(),
-            () = serve => unreachable!(),
-        };
-        assert_eq!(error.kind(), Kind::Unauthenticated);
-        assert!(error.message().contains("not a node certificate"), "{error}");
-    });
+    for cluster in TlsCluster::both(1) {
+        block_on(async {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (address, tls) =
+                (listener.local_addr().unwrap().to_string(), cluster.ca.server("root"));
+            let serve = async {
+                let mut open = Vec::new();
+                loop {
+                    open.push(tls.accept(listener.accept().await.unwrap().0).await);
+                }
+            };
+            let error = tokio::select! {
+                connected = cluster.client(&address, "root") => connected.err().unwrap(),
+                () = serve => unreachable!(),
+            };
+            assert_eq!(error.kind(), Kind::Unauthenticated);
+            assert!(error.message().contains("not a node certificate"), "{error}");
+        });
+    }
 }
 
 #[test]
@@ -222,16 +236,17 @@ fn a_connection_ends_when_its_certificate_expires() {
 
 #[test]
 fn idle_connections_are_limited_and_do_not_block_clients() {
-    let cluster = TlsCluster::start(1);
-    let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
-    let silent: Vec<_> =
-        (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
-    block_on(cluster.client(&address, "root")).unwrap();
-    let open = metric(node, "connections");
-    assert!(open <= 260, "{open}");
-    for connection in silent {
-        connection.set_read_timeout(Some(TIMEOUT)).unwrap();
-        assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
+    for cluster in TlsCluster::both(1) {
+        let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
+        let silent: Vec<_> =
+            (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
+        block_on(cluster.client(&address, "root")).unwrap();
+        let open = metric(node, "connections");
+        assert!(open <= 260, "{open}");
+        for connection in silent {
+            connection.set_read_timeout(Some(TIMEOUT)).unwrap();
+            assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
+        }
     }
 }
 

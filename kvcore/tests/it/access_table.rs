@@ -374,142 +374,183 @@ impl Caller {
 
 #[test]
 fn bad_credentials_allow_nothing() {
-    let (cluster, other) = (TlsCluster::start(2), TestCa::new());
-    let token = cluster.admin().create_token("root", long_timeout()).wait().unwrap();
-    for (name, login) in [
-        ("plaintext", Login::Plaintext(None)),
-        ("a token over plaintext", Login::Plaintext(Some(token.clone()))),
-        ("no certificate", Login::NoCertificate),
-        ("a wrong token", Login::Token(token + "0")),
-        ("root of another CA", other.login("root")),
-        ("a node of another CA", other.login("node")),
-        ("an expired root", Login::Certificate(cluster.ca.issue("root", -60))),
-        ("an expired node", Login::Certificate(cluster.ca.issue("node", -60))),
-    ] {
-        block_on(
-            Caller { name, login, privileges: &[], refusal: Kind::Unauthenticated }.check(&cluster),
-        );
+    for cluster in TlsCluster::both(2) {
+        let other = TestCa::new();
+        let token = cluster.admin().create_token("root", long_timeout()).wait().unwrap();
+        for (name, login) in [
+            ("plaintext", Login::Plaintext(None)),
+            ("a token over plaintext", Login::Plaintext(Some(token.clone()))),
+            ("no certificate", Login::NoCertificate),
+            ("a wrong token", Login::Token(token + "0")),
+            ("root of another CA", other.login("root")),
+            ("a node of another CA", other.login("node")),
+            ("another secret", TestCa::of_secret().login("node")),
+            ("an expired root", Login::Certificate(cluster.ca.issue("root", -60))),
+            ("an expired node", Login::Certificate(cluster.ca.issue("node", -60))),
+        ] {
+            block_on(
+                Caller { name, login, privileges: &[], refusal: Kind::Unauthenticated }
+                    .check(&cluster),
+            );
+        }
     }
 }
 
 #[test]
-fn valid_credentials_allow_exactly_what_was_granted() {
-    let cluster = TlsCluster::start(2);
+fn a_retired_secret_allows_nothing() {
+    let (new, old) = (TestCa::of_secret(), TestCa::of_secret());
+    let (file, current) = (new.secret_file.clone().unwrap(), new.secret());
+    std::fs::write(&file, format!("{current}\n{}\n", old.secret())).unwrap();
+    let (cluster, login) = (TlsCluster::start_with(new, 2), old.login("node"));
     block_on(async {
-        let callers: [(_, _, &[Privilege]); _] = [
-            ("an unknown user", cluster.ca.login("unknown"), &[]),
-            (
-                "no permission",
-                cluster.user("other", Permission::ReadWrite, "key2").await,
-                &[User, AnyWrite],
-            ),
-            ("a reader", cluster.user("reader", Permission::Read, "key").await, &[User, Read]),
-            (
-                "an editor",
-                cluster.user("editor", Permission::ReadWrite, "key").await,
-                &[User, Read, Write],
-            ),
-            ("a writer", cluster.user("writer", Permission::Write, "key").await, &[User, Write]),
-            (
-                "a reader's token",
-                Login::Token(cluster.admin().create_token("reader", long_timeout()).await.unwrap()),
-                &[User, Read],
-            ),
-            (
-                "a backup job",
-                cluster.user(kvcore::api::BACKUP_ROLE, Permission::Read, "other").await,
-                &[User, Backup],
-            ),
-            ("root", cluster.ca.login("root"), &[User, Read, Write, Admin]),
-            ("a node", cluster.ca.login("node"), &[User, Read, Write, Admin, Node]),
-            (
-                "a node by its unit",
-                Login::Certificate(cluster.ca.issue_in_unit("distkv-node", "db-1", 3600)),
-                &[User, Read, Write, Admin, Node],
-            ),
-        ];
-        for (name, login, privileges) in callers {
-            Caller { name, login, privileges, refusal: Kind::PermissionDenied }
-                .check(&cluster)
-                .await;
+        let (privileges, refusal) = (&[User, Read, Write, Admin, Node], Kind::Unauthenticated);
+        Caller { name: "still listed", login: login.clone(), privileges, refusal }
+            .check(&cluster)
+            .await;
+        let link = async |node| cluster.connect(node, &login).link(Hello::default()).await.unwrap();
+        let open = [link(0).await, link(1).await];
+        std::fs::write(&file, current).unwrap();
+        for mut link in open {
+            while let Ok(Some(_)) = link.incoming.message().await {}
         }
+        Caller { name: "retired", login, privileges: &[], refusal }.check(&cluster).await;
     });
+}
+
+#[test]
+fn valid_credentials_allow_exactly_what_was_granted() {
+    for cluster in TlsCluster::both(2) {
+        block_on(async {
+            let callers: [(_, _, &[Privilege]); _] = [
+                ("an unknown user", cluster.ca.login("unknown"), &[]),
+                (
+                    "no permission",
+                    cluster.user("other", Permission::ReadWrite, "key2").await,
+                    &[User, AnyWrite],
+                ),
+                ("a reader", cluster.user("reader", Permission::Read, "key").await, &[User, Read]),
+                (
+                    "an editor",
+                    cluster.user("editor", Permission::ReadWrite, "key").await,
+                    &[User, Read, Write],
+                ),
+                (
+                    "a writer",
+                    cluster.user("writer", Permission::Write, "key").await,
+                    &[User, Write],
+                ),
+                (
+                    "a reader's token",
+                    Login::Token(
+                        cluster.admin().create_token("reader", long_timeout()).await.unwrap(),
+                    ),
+                    &[User, Read],
+                ),
+                (
+                    "a backup job",
+                    cluster.user(kvcore::api::BACKUP_ROLE, Permission::Read, "other").await,
+                    &[User, Backup],
+                ),
+                ("root", cluster.ca.login("root"), &[User, Read, Write, Admin]),
+                ("a node", cluster.ca.login("node"), &[User, Read, Write, Admin, Node]),
+                (
+                    "a node by its unit",
+                    Login::Certificate(cluster.ca.issue_in_unit("distkv-node", "db-1", 3600)),
+                    &[User, Read, Write, Admin, Node],
+                ),
+            ];
+            for (name, login, privileges) in callers {
+                Caller { name, login, privileges, refusal: Kind::PermissionDenied }
+                    .check(&cluster)
+                    .await;
+            }
+        });
+    }
 }
 
 #[test]
 fn a_reader_cannot_delete_a_prefix() {
-    let cluster = TlsCluster::start(1);
-    cluster.admin().put("key".into(), "".into(), long_timeout()).wait().unwrap();
-    block_on(async {
-        let connection = cluster.connect(0, &cluster.user("reader", Permission::Read, "key").await);
-        let method = methods(&descriptors()).into_iter().find(|it| it.name() == "DeletePrefix");
-        let denial = rpc(&connection, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
-        assert_eq!(denial, Some(Kind::PermissionDenied));
-    });
-    assert!(cluster.admin().get("key".into(), long_timeout()).wait().unwrap().is_some());
+    for cluster in TlsCluster::both(1) {
+        cluster.admin().put("key".into(), "".into(), long_timeout()).wait().unwrap();
+        block_on(async {
+            let connection =
+                cluster.connect(0, &cluster.user("reader", Permission::Read, "key").await);
+            let method = methods(&descriptors()).into_iter().find(|it| it.name() == "DeletePrefix");
+            let denial = rpc(&connection, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
+            assert_eq!(denial, Some(Kind::PermissionDenied));
+        });
+        assert!(cluster.admin().get("key".into(), long_timeout()).wait().unwrap().is_some());
+    }
 }
 
 #[test]
 fn a_grant_on_a_queue_allows_its_rpcs_and_no_other_queue() {
-    let cluster = TlsCluster::start(1);
-    block_on(async {
-        let connection = cluster
-            .connect(0, &cluster.user("worker", Permission::ReadWrite, "_queues/key/").await);
-        let methods = methods(&descriptors());
-        for (name, fields, _) in RPCS.iter().filter(|row| row.1.contains("queue")) {
-            let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
-            assert_eq!(rpc(&connection, method, fields).await, None, "{name}");
-            let other = rpc(&connection, method, &fields.replace("a2V5", "a2V6")).await;
-            assert_eq!(other, Some(Kind::PermissionDenied), "{name}");
-        }
-    });
+    for cluster in TlsCluster::both(1) {
+        block_on(async {
+            let connection = cluster
+                .connect(0, &cluster.user("worker", Permission::ReadWrite, "_queues/key/").await);
+            let methods = methods(&descriptors());
+            for (name, fields, _) in RPCS.iter().filter(|row| row.1.contains("queue")) {
+                let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
+                assert_eq!(rpc(&connection, method, fields).await, None, "{name}");
+                let other = rpc(&connection, method, &fields.replace("a2V5", "a2V6")).await;
+                assert_eq!(other, Some(Kind::PermissionDenied), "{name}");
+            }
+        });
+    }
 }
 
 #[test]
 fn revocations_reach_open_connections() {
-    let cluster = TlsCluster::start(2);
-    block_on(async {
-        let user = |name| cluster.user(name, Permission::ReadWrite, "key");
-        let token = cluster.admin().create_token("root", long_timeout()).await.unwrap();
-        let revocations: [(_, _, _, &[Privilege]); _] = [
-            ("token", Login::Token(token.clone()), AccessChange::RevokeToken { id: token }, &[]),
-            ("user", user("a").await, AccessChange::RemoveUser { user: "a".into() }, &[]),
-            ("role", user("b").await, AccessChange::RemoveRole { role: "b".into() }, &[User]),
-            (
-                "user's role",
-                user("c").await,
-                AccessChange::RevokeRole { user: "c".into(), role: "c".into() },
-                &[User],
-            ),
-            (
-                "prefix",
-                user("d").await,
-                AccessChange::RevokePrefix { role: "d".into(), prefix: "key".into() },
-                &[User],
-            ),
-        ];
-        let get =
-            methods(&descriptors()).into_iter().find(|method| method.name() == "Get").unwrap();
-        for (name, login, revocation, privileges) in revocations {
-            let mut open = Vec::new();
-            for node in 0..2 {
-                let connection = cluster.connect(node, &login);
-                assert_eq!(rpc(&connection, &get, RPCS[0].1).await, None);
-                open.push((
-                    connection,
-                    cluster.connect(node, &login).link(Hello::default()).await.unwrap(),
-                    1 - node,
-                ));
+    for cluster in TlsCluster::both(2) {
+        block_on(async {
+            let user = |name| cluster.user(name, Permission::ReadWrite, "key");
+            let token = cluster.admin().create_token("root", long_timeout()).await.unwrap();
+            let revocations: [(_, _, _, &[Privilege]); _] = [
+                (
+                    "token",
+                    Login::Token(token.clone()),
+                    AccessChange::RevokeToken { id: token },
+                    &[],
+                ),
+                ("user", user("a").await, AccessChange::RemoveUser { user: "a".into() }, &[]),
+                ("role", user("b").await, AccessChange::RemoveRole { role: "b".into() }, &[User]),
+                (
+                    "user's role",
+                    user("c").await,
+                    AccessChange::RevokeRole { user: "c".into(), role: "c".into() },
+                    &[User],
+                ),
+                (
+                    "prefix",
+                    user("d").await,
+                    AccessChange::RevokePrefix { role: "d".into(), prefix: "key".into() },
+                    &[User],
+                ),
+            ];
+            let get =
+                methods(&descriptors()).into_iter().find(|method| method.name() == "Get").unwrap();
+            for (name, login, revocation, privileges) in revocations {
+                let mut open = Vec::new();
+                for node in 0..2 {
+                    let connection = cluster.connect(node, &login);
+                    assert_eq!(rpc(&connection, &get, RPCS[0].1).await, None);
+                    open.push((
+                        connection,
+                        cluster.connect(node, &login).link(Hello::default()).await.unwrap(),
+                        1 - node,
+                    ));
+                }
+                cluster.change(revocation).await;
+                let refusal =
+                    if name == "token" { Kind::Unauthenticated } else { Kind::PermissionDenied };
+                let caller = Caller { name, login, privileges, refusal };
+                for (connection, mut link, other) in open {
+                    caller.check_rpcs(&connection).await;
+                    caller.check_messages(&mut link, cluster.nodes[other].id().0).await;
+                }
+                caller.check(&cluster).await;
             }
-            cluster.change(revocation).await;
-            let refusal =
-                if name == "token" { Kind::Unauthenticated } else { Kind::PermissionDenied };
-            let caller = Caller { name, login, privileges, refusal };
-            for (connection, mut link, other) in open {
-                caller.check_rpcs(&connection).await;
-                caller.check_messages(&mut link, cluster.nodes[other].id().0).await;
-            }
-            caller.check(&cluster).await;
-        }
-    });
+        });
+    }
 }

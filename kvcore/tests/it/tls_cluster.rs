@@ -14,6 +14,7 @@ use kvcore::api::{
 use kvcore::rpc::message::peer_client::PeerClient;
 use kvcore::rpc::message::{self, Frame, Hello, Packet, frame, reply};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use ring::hkdf::{HKDF_SHA256, Salt};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -30,6 +31,8 @@ use crate::cluster::{TIMEOUT, long_timeout};
 pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub dir: TempDir,
+    /// For the CA of a secret: the file from which nodes read that.
+    pub secret_file: Option<PathBuf>,
 }
 
 impl TestCa {
@@ -39,7 +42,29 @@ impl TestCa {
         TestCa {
             issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
             dir: tempfile::tempdir().unwrap(),
+            secret_file: None,
         }
+    }
+
+    /// The CA of a new secret, derived as `docs/wire.md` specifies and with none of the library's code.
+    pub fn of_secret() -> TestCa {
+        let (secret, mut seed) = (kvcore::api::new_secret().unwrap(), [0; 32]);
+        let extracted = Salt::new(HKDF_SHA256, b"distkv secret 1").extract(secret.as_bytes());
+        extracted.expand(&[b"Ed25519 CA key"], HKDF_SHA256).unwrap().fill(&mut seed).unwrap();
+        let header = [0x30, 46, 2, 1, 0, 0x30, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+        let key = KeyPair::try_from([&header[..], &seed].concat()).unwrap();
+        let id = u64::from_be_bytes(*key.public_key_raw().first_chunk().unwrap());
+        let (mut params, dir) = (CertificateParams::default(), tempfile::tempdir().unwrap());
+        params.distinguished_name.push(DnType::CommonName, format!("distkv secret CA {id:016x}"));
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let file = dir.path().join("secret");
+        std::fs::write(&file, secret).unwrap();
+        let issuer = CertifiedIssuer::self_signed(params, key).unwrap();
+        TestCa { issuer, dir, secret_file: Some(file) }
+    }
+
+    pub fn secret(&self) -> String {
+        std::fs::read_to_string(self.secret_file.as_ref().unwrap()).unwrap()
     }
 
     /// Creates a TLS directory. User certificates also have the nodes' host name, which must not grant node access.
@@ -76,7 +101,10 @@ impl TestCa {
 
     pub fn node_options(&self) -> NodeOptions {
         let mut options = NodeOptions::default();
-        options.tls = TlsConfig::in_dir(self.issue("node", 3600));
+        match &self.secret_file {
+            None => options.tls = TlsConfig::in_dir(self.issue("node", 3600)),
+            file => options.tls.secret_file = file.clone(),
+        }
         options.founding.partitions = Some(1);
         options
     }
@@ -109,7 +137,16 @@ pub struct TlsCluster {
 
 impl TlsCluster {
     pub fn start(count: usize) -> TlsCluster {
-        let (ca, mut nodes) = (TestCa::new(), Vec::<Node>::new());
+        TlsCluster::start_with(TestCa::new(), count)
+    }
+
+    /// A cluster with certificate files, and then one with a secret.
+    pub fn both(count: usize) -> impl Iterator<Item = TlsCluster> {
+        [TestCa::new(), TestCa::of_secret()].into_iter().map(move |ca| Self::start_with(ca, count))
+    }
+
+    pub fn start_with(ca: TestCa, count: usize) -> TlsCluster {
+        let mut nodes = Vec::<Node>::new();
         for _ in 0..count {
             let mut options = ca.node_options();
             options.join = nodes.iter().map(Node::address).collect();

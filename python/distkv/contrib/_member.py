@@ -13,7 +13,8 @@ from distkv import _gevent, _threads
 
 # Node settings can only be in a directory's URL.
 _MEMBER_URL = re.compile(
-    r"\s*(?i:distkv)://(\.{0,2}|~)/[^?]*\?(.*&)?(listen|advertise|join|bootstrap|bootstrap_expect|ephemeral|http_listen)="
+    r"\s*(?i:distkv)://(\.{0,2}|~)/[^?]*\?(.*&)?"
+    r"(peers|listen|advertise|join|bootstrap|bootstrap_expect|ephemeral|http_listen)="
 )
 _POLL_SECONDS = 0.01
 _RETRY_SECONDS = 1.0

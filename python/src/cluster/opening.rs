@@ -21,6 +21,7 @@ use crate::runtime::wait::wait;
 ///     the keywords: `distkv://HOST:PORT,HOST:PORT?tls_dir=DIR`. Or a directory, which is opened as a shared
 ///     store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`.
 /// timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
+/// secret, secret_file: the cluster's secret, or a file with it; enables TLS, and gives full access.
 /// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
 /// tls_ca, tls_cert, tls_key: the same files, one by one.
 /// token: a user's token, in place of a certificate; needs TLS.

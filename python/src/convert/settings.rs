@@ -1,9 +1,11 @@
 //! Converts the keywords of `Node`, `open` and `connect` using the core's table of settings.
 
-use kvcore::api::{NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings};
+use kvcore::api::{
+    Location, NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings,
+};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::{PyDict, PyList, PyString, PyTuple};
 
 use crate::convert::{self, PathArgument, argument};
 use crate::runtime::errors::raise;
@@ -71,10 +73,16 @@ fn prepare_ephemeral(py: Python<'_>) -> PyResult<()> {
 /// # Errors
 /// Those of the `signal` module.
 pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
-    if location.contains("ephemeral=true") {
+    if is_ephemeral(location) {
         prepare_ephemeral(py)?;
     }
     Ok(())
+}
+
+/// Whether opening the location starts an ephemeral node.
+#[pyfunction]
+pub fn is_ephemeral(location: &str) -> bool {
+    Location::parse(location).is_ok_and(|location| location.is_ephemeral())
 }
 
 /// Builds a client's settings.
@@ -123,6 +131,12 @@ fn parse(
 
 fn extract(setting: &Setting, arg: &Bound<'_, PyAny>) -> PyResult<SettingValue> {
     Ok(match setting.value_type() {
+        SettingType::Text
+            if setting.name == "secret"
+                && (arg.is_instance_of::<PyList>() || arg.is_instance_of::<PyTuple>()) =>
+        {
+            arg.extract::<Vec<String>>()?.join(",").into()
+        }
         SettingType::Text => SettingValue::Text(arg.extract()?),
         SettingType::Path => SettingValue::Path(convert::path(arg)?),
         SettingType::Bool => SettingValue::Bool(arg.extract()?),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvcore::api::Location;
+use kvcore::api::{Location, Settings};
 use kvcore::types::config::{
     Founding, NodeConfig, Retune, StorageConfig, Timers, Tuning, check_address,
 };
@@ -37,6 +37,14 @@ pub fn config(input: &[u8]) {
         ok_or_invalid_argument(Location::parse(&format!("{start}{text}")));
         if let Err(error) = Location::parse(&format!("{start}{text}token=S3CRET")) {
             assert!(!error.message().contains("S3CRET"), "{error}");
+        }
+    }
+    let mut settings = Settings::default();
+    settings.set("secret", format!("{text}S3CRET")).unwrap();
+    match settings.secret_ca_bundle() {
+        Ok(bundle) => assert!(bundle.starts_with("-----BEGIN CERTIFICATE")),
+        Err(error) => {
+            assert!(error.kind() == Kind::InvalidArgument && !error.message().contains("S3CRET"))
         }
     }
     if let Some(id) = ok_or_invalid_argument(text.parse::<NodeId>()) {

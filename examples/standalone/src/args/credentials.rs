@@ -1,5 +1,6 @@
-//! The cluster name, TLS and token flags of the client commands.
+//! The cluster name, secret, TLS and token flags of the client commands.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,8 @@ pub struct Credentials {
     /// Refuse a cluster that has another name [env: DISTKV_CLUSTER_NAME]
     #[arg(long, value_name = "NAME")]
     cluster_name: Option<String>,
+    #[command(flatten)]
+    secret: SecretSource,
     /// Connect over TLS with ca.crt, tls.crt and tls.key from this directory [env: DISTKV_TLS_DIR]
     #[arg(long, value_name = "DIR")]
     tls_dir: Option<PathBuf>,
@@ -47,6 +50,43 @@ pub struct Credentials {
     token_file: Option<PathBuf>,
 }
 
+#[derive(Args)]
+pub struct SecretSource {
+    /// Read the cluster's secret from this file; it gives full access [env: DISTKV_SECRET_FILE]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// The secret itself; the flag is visible in the process list [env: DISTKV_SECRET]
+    #[arg(long, conflicts_with = "secret_file", allow_hyphen_values = true)]
+    secret: Option<String>,
+}
+
+impl SecretSource {
+    /// Copies a flag, or else the variables, to a client's settings.
+    ///
+    /// # Errors
+    /// As [`Settings::set`].
+    pub fn apply(&self, settings: &mut Settings) -> Result<()> {
+        let (text, file) = text_or_file("secret", &self.secret, &self.secret_file);
+        settings.set_some("secret", text)?;
+        settings.set_some("secret_file", file)
+    }
+}
+
+/// The values of the flags `NAME` and `NAME_file`. Either one overrides both variables.
+fn text_or_file(
+    name: &str,
+    text: &Option<String>,
+    file: &Option<PathBuf>,
+) -> (Option<String>, Option<PathBuf>) {
+    match (text.clone(), file.clone()) {
+        (None, None) => (
+            environment::get(name).map(|text| text.to_string_lossy().into_owned()),
+            environment::get(&format!("{name}_file")).map(PathBuf::from),
+        ),
+        flags => flags,
+    }
+}
+
 impl Credentials {
     /// Copies the flags, or else their environment variables, to a client's settings.
     ///
@@ -72,19 +112,16 @@ impl Credentials {
             let variable = environment::get(name).map(|it| it.to_string_lossy().into_owned());
             settings.set_some(name, flag.clone().or(variable))?;
         }
+        // The flags of a certificate override the variables of a secret.
+        let has_certificate = self.tls_dir.is_some() || self.tls_cert.is_some();
+        if !has_certificate || self.secret.secret.is_some() || self.secret.secret_file.is_some() {
+            self.secret.apply(settings)?;
+        }
         settings.set_some("token", self.token()?)
     }
 
     fn token(&self) -> Result<Option<String>> {
-        // Either flag overrides both variables.
-        let sources = match (self.token.clone(), self.token_file.clone()) {
-            (None, None) => (
-                environment::get("token").map(|token| token.to_string_lossy().into_owned()),
-                environment::get("token_file").map(PathBuf::from),
-            ),
-            flags => flags,
-        };
-        match sources {
+        match text_or_file("token", &self.token, &self.token_file) {
             (token, None) => Ok(token),
             (None, Some(file)) => read_token(&path::expand(file)).map(Some),
             (Some(_), Some(_)) => Err(Error::new(
@@ -102,6 +139,26 @@ fn read_token(path: &Path) -> Result<String> {
             let message = "cannot read the token file, whose name looks like a token; use --token";
             Err(Error::new(Kind::InvalidArgument, message).because(cause))
         }
+        Err(cause) if path.to_string_lossy().starts_with("dks_") => {
+            let message =
+                "cannot read the token file, whose name looks like a secret; use --secret";
+            Err(Error::new(Kind::InvalidArgument, message).because(cause))
+        }
         Err(cause) => Err(bad_file(path, "cannot read the token file").because(cause)),
     }
+}
+
+/// A usage error without the arguments that may be credentials, as after `--secret $(cat LIST)`.
+pub fn redact(mut error: String, arguments: &[OsString]) -> String {
+    let texts = || arguments.iter().skip(1).map(|it| it.to_string_lossy());
+    let has_secret = texts().any(|it| it == "--secret" || it.starts_with("--secret="));
+    for text in texts().filter(|it| it.len() >= 32) {
+        if (has_secret && !text.starts_with("--")) || text.contains("dks_") || text.contains("dkv_")
+        {
+            // clap quotes either an argument or the value in it.
+            let value = text.split_once('=').filter(|_| text.starts_with("--"));
+            error = error.replace(value.map_or(&*text, |it| it.1), "(not shown)");
+        }
+    }
+    error
 }

@@ -8,6 +8,9 @@ use kvcore::api::{Setting, SettingScope};
 
 const PREFIX: &str = "DISTKV_";
 
+/// The two settings for the secret.
+pub const SECRETS: [&str; 2] = ["secret", "secret_file"];
+
 /// The variables besides those of a node's settings, including those that `lock` and `queue run` set.
 const OTHERS: &str = "config endpoints in_memory job_attempts job_id job_queue lock_fence lock_token log log_format \
                       tls_server_name token token_file yes";
@@ -17,9 +20,16 @@ pub fn variable(setting: &str) -> String {
     format!("{PREFIX}{}", setting.to_ascii_uppercase())
 }
 
-/// The value of a setting's variable, unless it is unset or empty.
+/// Whether a node's setting has a variable. Scripts have long used `DISTKV_PEERS` for the value of `--join`.
+pub fn has_variable(setting: &str) -> bool {
+    setting != "peers"
+}
+
+/// The value of a setting's variable, unless it is unset or empty. An empty secret is kept, so that it is refused and
+/// does not mean plaintext.
 pub fn get(setting: &str) -> Option<OsString> {
-    std::env::var_os(variable(setting)).filter(|value| !value.is_empty())
+    let value = std::env::var_os(variable(setting)).filter(|_| has_variable(setting));
+    value.filter(|value| !value.is_empty() || SECRETS.contains(&setting))
 }
 
 /// Warns of the variables that resemble one of ours. Scripts may use other `DISTKV_` names for their own purposes.
@@ -42,10 +52,10 @@ fn warn(all: bool) {
 
 fn known() -> impl Iterator<Item = String> {
     let settings = Setting::all(SettingScope::Node).map(|setting| setting.name);
-    settings.chain(OTHERS.split_whitespace()).map(variable)
+    settings.filter(|name| has_variable(name)).chain(OTHERS.split_whitespace()).map(variable)
 }
 
-/// The warning for a variable. It never has the value, which may be a token.
+/// The warning for a variable. It never has the value, which may be a token or a secret.
 fn warning(name: &str, all: bool) -> Option<String> {
     let upper = name.to_ascii_uppercase().replace('-', "_");
     let rest = upper.strip_prefix(PREFIX)?;

@@ -2,7 +2,7 @@
 
 pub mod confirm;
 pub mod consistency;
-mod credentials;
+pub mod credentials;
 pub mod endpoints;
 pub mod environment;
 pub mod fence;

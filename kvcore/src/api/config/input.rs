@@ -105,7 +105,9 @@ pub(in crate::api) fn endpoint(text: &str, tls: bool) -> Result<String> {
         Some((scheme, rest)) => match (scheme.to_ascii_lowercase().as_str(), tls) {
             ("http", false) | ("https", true) => rest.strip_suffix('/').unwrap_or(rest),
             ("https", false) => {
-                return Err(refused("an https:// address needs TLS; set tls_ca or tls_dir"));
+                return Err(refused(
+                    "an https:// address needs TLS; set tls_ca or tls_dir, or secret_file",
+                ));
             }
             ("http", true) => {
                 return Err(refused(

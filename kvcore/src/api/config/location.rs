@@ -1,6 +1,6 @@
 //! Parses a store location: a list of endpoints, a directory or a `distkv://` URL.
 //!
-//! A location may contain a token, and after a typing error it may be anywhere in it. Errors therefore quote no value.
+//! A location may contain a token, and after a typing error that or a secret may be anywhere in it. Errors therefore quote no value.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,11 @@ use percent_encoding::percent_decode_str;
 use super::input::resolve_path;
 use super::settings::{Setting, SettingScope, SettingValue, Settings};
 use crate::node::SharedFile;
-use crate::types::config::check_address;
+use crate::types::config::{SECRET_PREFIX, check_address};
 use crate::types::{Error, Result};
 
 const SCHEME: &str = "distkv://";
+const NO_SECRET: &str = "it must not hold the secret, because frameworks log their URLs; put that in a file, and use secret_file=FILE";
 
 /// Where a store is, and the settings for reaching it:
 ///
@@ -37,6 +38,9 @@ impl Location {
     /// `InvalidArgument` naming the cause. Addresses are validated when a client connects.
     pub fn parse(text: &str) -> Result<Location> {
         let text = text.trim();
+        if has_credential(text, SECRET_PREFIX) {
+            return Err(malformed(NO_SECRET));
+        }
         if let Some(rest) = strip_scheme(text) {
             return parse_url(rest);
         }
@@ -58,6 +62,13 @@ impl Location {
         self.directory().is_some_and(|dir| !SharedFile::exists(&resolve_path(dir)))
     }
 
+    /// Whether opening this location starts an ephemeral node, unless another setting is refused.
+    #[doc(hidden)]
+    pub fn is_ephemeral(&self) -> bool {
+        let value = |wanted| self.settings.iter().find(|(name, _)| *name == wanted).map(|it| &it.1);
+        value("ephemeral").map_or(value("peers").is_some(), |it| *it == true.into())
+    }
+
     fn directory(&self) -> Option<&Path> {
         match &self.address {
             Address::Directory(directory) => Some(directory),
@@ -68,6 +79,9 @@ impl Location {
     /// Overrides `settings` with those of the location.
     pub(in crate::api) fn apply(&self, settings: &mut Settings) -> Result<()> {
         settings.set_some("data_dir", self.directory().map(Path::to_owned))?;
+        if self.settings.iter().any(|(name, _)| *name == "secret_file") {
+            settings.credentials.tls.secret = None;
+        }
         self.settings.iter().try_for_each(|(name, value)| settings.set(name, value.clone()))
     }
 }
@@ -83,11 +97,16 @@ fn is_directory(text: &str) -> bool {
     ["/", "./", "../", "~/"].iter().any(|start| text.starts_with(start))
 }
 
+/// Whether the text has this prefix, followed by the digits of a token or a secret.
+fn has_credential(text: &str, prefix: &str) -> bool {
+    let is_random =
+        |rest: &str| rest.chars().take_while(|c| c.is_ascii_hexdigit() || *c == '_').count() >= 32;
+    text.split(prefix).skip(1).any(is_random)
+}
+
 /// Refuses a token outside its setting, where an error about an address or a file would quote it.
 fn check_no_token(text: &str) -> Result<()> {
-    let is_token =
-        |rest: &str| rest.chars().take_while(|c| c.is_ascii_hexdigit() || *c == '_').count() >= 32;
-    match text.split("dkv_").skip(1).any(is_token) {
+    match has_credential(text, "dkv_") {
         true => {
             Err(malformed("a token is misplaced; use distkv://HOST:PORT?tls_ca=FILE&token=TOKEN"))
         }
@@ -153,12 +172,15 @@ fn parse_address(text: &str) -> Result<Address> {
 
 fn parse_setting(address: &Address, pair: &str) -> Result<(&'static str, SettingValue)> {
     let (scope, excluded): (_, &[&str]) = match address {
-        Address::Endpoints(_) => (SettingScope::Client, &[]),
-        Address::Directory(_) => (SettingScope::Both, &["data_dir", "token"]),
+        Address::Endpoints(_) => (SettingScope::Client, &["secret"]),
+        Address::Directory(_) => (SettingScope::Both, &["data_dir", "secret", "token"]),
     };
     let known = || Setting::all(scope).filter(|row| !excluded.contains(&row.name));
     let (name, value) =
         pair.split_once('=').ok_or_else(|| malformed("a setting has no value; use NAME=VALUE"))?;
+    if name == "secret" {
+        return Err(malformed(NO_SECRET));
+    }
     let Some(setting) = known().find(|row| row.name == name) else {
         let is_word =
             name.len() <= 24 && name.chars().all(|c| c.is_ascii_alphabetic() || "_-".contains(c));

@@ -58,6 +58,9 @@ fn an_error_names_the_cause_and_not_the_token() {
         ("a:1?token=S3CRET", "distkv://"),
         ("distkv:/a:1,b:2?token=S3CRET", "HOST:PORT"),
         ("redis://:S3CRET@a:1", "distkv://"),
+        ("distkv://a:1?secret=S3CRET", "secret_file=FILE"),
+        ("distkv:///dev/null/d?secret=S3CRET==", "secret_file=FILE"),
+        ("distkv://a:1?secret_file=S3CRET-or/rather-something-as-long-as-one", "not shown"),
         ("data", "./"),
     ] {
         let Err(error) = Client::connect(text, ClientOptions::default()).wait() else {
@@ -86,5 +89,24 @@ fn a_misplaced_token_or_address_is_refused() {
     assert!(cause("distkv://a:1?token=t,b:2").contains("all addresses"));
     for text in ["/data/12:30", "/dkv_data", "distkv:///a%3A1"] {
         assert!(Location::parse(text).unwrap().directory().is_some(), "{text}");
+    }
+}
+
+#[test]
+fn a_generated_secret_is_refused_anywhere() {
+    let secret = crate::api::new_secret().unwrap();
+    for start in ["", "a:1,", "distkv://a:1?token=", "distkv:///d?secret_file=", "./"] {
+        let cause = Location::parse(&format!("{start}{secret}")).err().unwrap().to_string();
+        assert!(cause.contains("secret_file=FILE") && !cause.contains(&secret[4..]), "{cause}");
+    }
+}
+
+#[test]
+fn a_location_knows_whether_its_node_is_ephemeral() {
+    for query in ["", "ephemeral=true", "peers=a:1", "peers=a:1&ephemeral=false", "join=a:1"] {
+        let location = Location::parse(&format!("distkv:///d?secret_file=s&{query}")).unwrap();
+        let mut settings = Settings::default();
+        location.apply(&mut settings).unwrap();
+        assert_eq!(location.is_ephemeral(), settings.store_config().unwrap().ephemeral, "{query}");
     }
 }

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 
-use super::input::parse_duration;
+use super::input::{make_absolute, parse_duration};
 use super::options::ClientOptions;
 use super::settings_table::TABLE;
+use crate::rpc::secret_ca_bundle;
 use crate::types::config::{Credentials, NodeOptions, Timers};
 use crate::types::{Error, Result};
 
@@ -221,10 +222,14 @@ pub struct Settings {
     pub(in crate::api) client: ClientOptions,
     /// The TLS files and the cluster name apply to nodes too.
     pub(in crate::api) credentials: Credentials,
-    /// Whether `listen` or `same_user_only` was set explicitly.
+    /// Whether `listen`, `peers` or `same_user_only` was set explicitly.
     pub(in crate::api) access_is_explicit: bool,
     pub(in crate::api) heartbeat_interval: Option<Duration>,
     pub(in crate::api) election_timeout: Option<Duration>,
+    pub(in crate::api) peers: Option<Vec<String>>,
+    /// The defaults of these depend on `peers`.
+    pub(in crate::api) ephemeral: Option<bool>,
+    pub(in crate::api) local_reads: Option<bool>,
 }
 
 impl Settings {
@@ -282,13 +287,25 @@ impl Settings {
     /// The configuration for a node.
     ///
     /// # Errors
-    /// `InvalidArgument` for timers out of range. Other ranges are validated when the node starts.
+    /// `InvalidArgument` for timers out of range, or `peers` without TLS. Other ranges are validated when the node starts.
     pub fn node_config(&self) -> Result<NodeOptions> {
         let mut options = self.node.clone();
         options.tls = self.credentials.tls.clone();
         options.cluster_name = self.credentials.cluster_name.clone();
         options.timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
+        self.apply_peers(&mut options)?;
         Ok(options)
+    }
+
+    /// The CA certificates of the secrets, as PEM. Blocks on the file system.
+    ///
+    /// # Errors
+    /// `InvalidArgument` without a usable secret.
+    #[doc(hidden)]
+    pub fn secret_ca_bundle(&self) -> Result<String> {
+        let mut tls = self.credentials.tls.clone();
+        tls.paths().for_each(make_absolute);
+        secret_ca_bundle(&tls)
     }
 
     /// The options for a client.
@@ -296,7 +313,7 @@ impl Settings {
         self.client.clone()
     }
 
-    /// The configuration for the `open` of the bindings: unless `listen` is set, the store serves only this OS user.
+    /// The configuration for the `open` of the bindings: unless `listen` or `peers` is set, the store serves only this OS user.
     ///
     /// # Errors
     /// As [`node_config`](Settings::node_config).

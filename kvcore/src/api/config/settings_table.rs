@@ -1,6 +1,7 @@
 //! The table of named settings. A new row is available in every language, and a node's row also in `distkv serve`.
 
 use super::settings::{Apply, Setting, SettingScope};
+use crate::types::config::Secrets;
 
 pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
@@ -38,6 +39,16 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         default: "none; a node without data bootstraps a new cluster",
         scope: SettingScope::Node,
         apply: Apply::Addresses(|s, v| s.node.join = v),
+    },
+    Setting {
+        name: "peers",
+        value_name: "HOST:PORT,..",
+        help: "A name or list for all instances of a service, in place of join; implies listen \
+               and http_listen on this machine's address, bootstrap_expect, ephemeral and \
+               local_reads, and needs a secret or TLS",
+        default: "none",
+        scope: SettingScope::Node,
+        apply: Apply::Addresses(|s, v| (s.peers, s.access_is_explicit) = (Some(v), true)),
     },
     Setting {
         name: "cluster_name",
@@ -126,7 +137,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                for this node",
         default: "false",
         scope: SettingScope::Node,
-        apply: Apply::Bool(|s, v| s.node.local_reads = v),
+        apply: Apply::Bool(|s, v| s.local_reads = Some(v)),
     },
     Setting {
         name: "weight",
@@ -236,7 +247,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                and instances beyond those needed hold no data",
         default: "false",
         scope: SettingScope::Node,
-        apply: Apply::Bool(|s, v| s.node.ephemeral = v),
+        apply: Apply::Bool(|s, v| s.ephemeral = Some(v)),
     },
     Setting {
         name: "drain_timeout",
@@ -302,6 +313,23 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         default: "5",
         scope: SettingScope::Client,
         apply: Apply::Seconds(|s, v| (s.client.timeout, s.client.connect_timeout) = (v, v)),
+    },
+    Setting {
+        name: "secret",
+        value_name: "SECRET",
+        help: "The cluster's secret, from `distkv secret new`; enables TLS and access control, \
+               and gives full access. In a list, the first is used and all are accepted",
+        default: "none; plaintext",
+        scope: SettingScope::Both,
+        apply: Apply::Text(|s, v| s.credentials.tls.secret = Some(Secrets(v))),
+    },
+    Setting {
+        name: "secret_file",
+        value_name: "FILE",
+        help: "File with the secret, or with a list of them, one to a line",
+        default: "none",
+        scope: SettingScope::Both,
+        apply: Apply::Path(|s, v| s.credentials.tls.secret_file = Some(v)),
     },
     Setting {
         name: "tls_dir",

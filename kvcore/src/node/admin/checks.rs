@@ -171,6 +171,9 @@ pub(crate) async fn check(
     for member in state.unreplaced() {
         let problem = match pongs.get(&member.node) {
             None if is_unused(member.node) => continue,
+            None if cluster.pool.denial(member.node).is_some() => {
+                "does not answer, because it and the responding node do not accept each other's credentials; give them the same secret or CA"
+            }
             None => describe_unresponsive(&state, &voting, &pongs, member.node),
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",

@@ -34,6 +34,7 @@ pub(crate) fn local_risks(core: &Core) -> Risks {
         tls_rejected: tls.is_some_and(|tls| tls.rejection().is_some()),
         quota_refused: !core.quotas.recent_refusals().is_empty(),
         revoked: tls.map_or(0, |tls| tls.revoked()),
+        secrets: tls.map_or(0, |tls| tls.secrets_hash()),
         metadata_corrupt: core.disk.has_corrupt_metadata(),
         restarted_tasks: core.cluster.pool.restarts().recent(),
         failing_tasks: core.cluster.pool.restarts().failing(),
@@ -125,6 +126,7 @@ pub(super) fn warnings(
     }
     warnings.extend(ignored_leader_zone(state, pongs));
     warnings.extend(missing_revocations(pongs));
+    warnings.extend(different_secrets(pongs));
     warnings.extend(state.unreplaced().flat_map(|member| member_warnings(member, pongs)));
     warnings
 }
@@ -183,6 +185,18 @@ fn missing_revocations(pongs: &Reports) -> Option<String> {
     })
 }
 
+/// Each step of replacing a secret must reach all nodes before the next.
+fn different_secrets(pongs: &Reports) -> Option<String> {
+    let hashes = pongs.iter().filter_map(|(node, pong)| Some((pong.risks.as_ref()?.secrets, node)));
+    let groups = hashes.filter(|(hash, _)| *hash != 0).into_group_map().into_values();
+    let groups = groups.map(|nodes| (nodes.len(), nodes.into_iter().min()));
+    let ((_, rare), (_, common)) = groups.minmax().into_option()?;
+    let (rare, common) = rare.zip(common).filter(|(rare, common)| rare != common)?;
+    Some(format!(
+        "node {rare} has another list of secrets than node {common}; give all nodes the same before the next step of replacing the secret"
+    ))
+}
+
 fn no_failure_tolerated(state: &State, groups: &[Voters], pongs: &Reports) -> Option<String> {
     let current = BTreeSet::from_iter(pongs.values().flat_map(|pong| &pong.current));
     let works = |replica: &Replica| current.contains(&replica.id.0);
@@ -226,7 +240,7 @@ fn describe(risks: &Risks) -> Vec<String> {
         ));
     }
     if risks.tls_rejected {
-        found.push("has rejected TLS files, so a new certificate or revocation may not be in force; correct the file that its log names".into());
+        found.push("has rejected TLS files or its secret_file, so a new certificate, revocation or secret may not be in force; correct the file that its log names".into());
     }
     if risks.quota_refused {
         found.push("has refused requests in the last minute because of a quota; `distkv top` names the user or prefix; reduce the use or raise the quota".into());

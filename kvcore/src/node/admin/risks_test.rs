@@ -53,6 +53,17 @@ fn a_revocation_that_a_node_lacks_is_reported() {
 }
 
 #[test]
+fn a_node_with_other_secrets_is_reported() {
+    let mut cluster = Cluster::new(3, &[1, 2, 3]);
+    for (node, secrets) in [(1, 7), (2, 0), (3, 7)] {
+        cluster.pong(node).risks = Some(Risks { secrets, ..Risks::default() });
+    }
+    assert_eq!(warnings_of(&cluster), [""; 0]);
+    cluster.pong(2).risks = Some(Risks { secrets: 8, ..Risks::default() });
+    assert_one(&cluster, &["2 has another list of secrets"]);
+}
+
+#[test]
 fn a_missing_link_is_reported() {
     assert_one(
         &Cluster::new(3, &[1, 2, 3]).cut(&[(3, 1)]),

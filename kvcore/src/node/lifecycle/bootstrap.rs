@@ -276,7 +276,7 @@ impl Joiner<'_> {
             )),
             Some(expected) if config.join.iter().any(|entry| is_dns_name(entry)) => Err(Error::new(
                 Kind::Unavailable,
-                "the expected nodes have not all found each other; the name in join must list every one, also those that are not ready",
+                "the expected nodes have not all found each other; the name in join or peers must list every one, also those that are not ready. For a smaller service, lower bootstrap_expect",
             )
             .with("nodes", nodes.len())
             .with("bootstrap_expect", expected)),

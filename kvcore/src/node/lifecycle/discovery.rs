@@ -10,6 +10,7 @@ use itertools::Itertools;
 use tokio::time::Instant;
 
 use super::other_services;
+use super::waiting::warn;
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::rpc::{Pool, Probed};
@@ -162,12 +163,25 @@ async fn probe_entry(
     contacts.collect()
 }
 
+/// A warning if the instances behind a name are enough for two clusters. An archive admits only one.
+fn low_expectation(contacts: &[Contact], options: &NodeOptions) -> Option<String> {
+    let expected = options.bootstrap_expect.filter(|_| !options.recovers())?;
+    let named = contacts.iter().filter(|it| it.shares_name);
+    let found = named.filter_map(|it| Some(it.probe.as_ref().ok()?.node)).unique().count();
+    (found >= 2 * usize::from(expected)).then(|| {
+        format!(
+            "bootstrap_expect is {expected}, but there are {found} instances, so an incomplete DNS answer could create a second cluster; set it to {}, or give ephemeral instances an archive",
+            found / 2 + 1
+        )
+    })
+}
+
 /// Dials the nodes of this cluster that `join` leads to, while members are missing, and reports another cluster behind
 /// the same name. Runs until it is dropped.
 pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOptions) {
     let named = options.join.iter().any(|entry| is_dns_name(entry));
     let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), MIN_BACKOFF);
-    let (mut probed, mut turn) = (Instant::now(), cluster.node.0);
+    let (mut probed, mut turn, mut warned) = (Instant::now(), cluster.node.0, false);
     loop {
         host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
@@ -191,6 +205,9 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOption
             false => discovery.probe().await,
         };
         other_services::exclude(&mut contacts, cluster.node, &cluster.pool, options);
+        if let Some(warning) = low_expectation(&contacts, options).filter(|_| !warned) {
+            warned = warn(warning).await;
+        }
         let responses = Vec::from_iter(contacts.into_iter().filter_map(|it| it.probe.ok()));
         probed = Instant::now();
         let other =

@@ -99,7 +99,7 @@ fn exposure(config: &NodeOptions, bound: SocketAddr) -> Option<&'static str> {
         let warning = "allow_plaintext gives full access without authentication; remove it once all nodes and clients use TLS";
         return config.allow_plaintext.then_some(warning);
     }
-    let warning = "listening beyond loopback without TLS: anyone who can reach this port has full access; set tls_dir (--tls-dir)";
+    let warning = "listening beyond loopback without TLS: anyone who can reach this port has full access; set secret_file (--secret-file) or tls_dir (--tls-dir)";
     (!config.same_user_only && !bound.ip().to_canonical().is_loopback()).then_some(warning)
 }
 

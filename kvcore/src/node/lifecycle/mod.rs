@@ -3,8 +3,9 @@
 //! - `start` starts the node, whose parts `assemble` builds, and `tasks` its background tasks. `running` stops it, and
 //!   `storage` closes its storage.
 //! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds and `other_services` does not exclude.
+//! - `peers` chooses the addresses of an instance that has that setting.
 //! - `archive` writes the archive, and claims it for a new cluster, whose storage `initial_state` fills.
-//! - `waiting` reports what a start waits for.
+//! - `waiting` reports what a start waits for, and `credentials` a secret or certificate that does not work.
 //! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
 //! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and has it drain before it stops.
 //! - `drain` moves the replicas of an ephemeral node away.
@@ -17,12 +18,14 @@ mod archive;
 mod assemble;
 mod backups;
 pub(super) mod bootstrap;
+mod credentials;
 mod discovery;
 pub(super) mod drain;
 pub(super) mod incarnation;
 mod initial_state;
 mod listen;
 mod other_services;
+mod peers;
 pub(super) mod readiness;
 mod rebuild;
 pub(super) mod removal;

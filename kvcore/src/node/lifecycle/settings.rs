@@ -59,7 +59,12 @@ async fn record(disk: &Disk, options: &Arc<NodeOptions>, alone: bool) -> Result<
     let recorded = blocking(move || {
         let Some(dir) = storage.directory() else { return Ok(()) };
         storage.check_in_place()?;
-        if alone { network::remove(dir) } else { network::save(dir, &options) }
+        // A command needs the secret and the archive of an instance, even of the only one.
+        if alone && !options.has_peers {
+            network::remove(dir)
+        } else {
+            network::save(dir, &options)
+        }
     });
     recorded
         .await

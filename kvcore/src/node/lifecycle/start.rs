@@ -21,7 +21,7 @@ use super::rebuild::{Cause, Rebuild};
 use super::running::{HandlersGuard, Node, Slot};
 use super::storage::{close, close_after_error, release};
 use super::waiting::Waiting;
-use super::{other_services, readiness, settings, tasks};
+use super::{other_services, peers, readiness, settings, tasks};
 use crate::node::context::{Core, Departure};
 use crate::node::service::coordination::sweeper;
 use crate::node::storage::Storage;
@@ -101,6 +101,7 @@ impl Node {
     ) -> Result<()> {
         let mut config = blocking(move || with_recorded_settings(config)).await?;
         let mut deadline = Instant::now() + config.start_timeout;
+        Box::pin(peers::choose_addresses(&mut config, waiting, deadline)).await?;
         let mut rebuilt = false;
         loop {
             let startup =

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::{archive, backups, discovery, incarnation, removal, settings};
+use super::{archive, backups, credentials, discovery, incarnation, peers, removal, settings};
 use crate::node::admin::access;
 use crate::node::compaction;
 use crate::node::context::Core;
@@ -72,6 +72,12 @@ pub(super) fn spawn_all(
         tasks.spawn(
             restarts.supervise("archive", core.clone(), |core| archive::run(core.clone()).boxed()),
         );
+    }
+    if core.options.tls.is_enabled() {
+        spawn!("credentials", credentials::run, [cluster, host]);
+    }
+    if core.options.has_peers {
+        spawn!("peers", peers::warn_of_risks, [options], handlers);
     }
     spawn!("removal", removal::run, [cluster, departed], handlers);
     spawn!("incarnation", incarnation::run, [host, cluster, disk, departed]);

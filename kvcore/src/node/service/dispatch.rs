@@ -45,6 +45,7 @@ pub(crate) struct Handlers {
     reservations: ReadReservations,
     readiness: watch::Sender<bool>,
     availability: watch::Sender<bool>,
+    probed: OnceLock<()>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
     stopped: OnceLock<Option<Departure>>,
     metrics: Metrics,
@@ -73,6 +74,7 @@ impl Handlers {
             reservations: ReadReservations::default(),
             readiness,
             availability: watch::Sender::new(false),
+            probed: OnceLock::new(),
             stopped: OnceLock::new(),
         })
     }
@@ -89,6 +91,11 @@ impl Handlers {
             let passes = passes && core.is_some();
             probe.send_if_modified(|current| std::mem::replace(current, passes) != passes);
         }
+    }
+
+    /// Whether the HTTP port has had a readiness probe.
+    pub(crate) fn was_probed(&self) -> bool {
+        self.probed.get().is_some()
     }
 
     /// Rejects all further requests.
@@ -347,6 +354,10 @@ impl Monitored for Handlers {
 
     fn can_serve(&self) -> bool {
         *self.availability.borrow()
+    }
+
+    fn probed(&self) {
+        self.probed.get_or_init(|| ());
     }
 
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {

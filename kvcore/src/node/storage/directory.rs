@@ -148,7 +148,7 @@ impl Directory {
         {
             return Ok(());
         }
-        let message = "this node or the source of its backup last ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
+        let message = "this node or the source of its backup last ran with TLS; set secret_file (--secret-file) or tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
         Err(Error::invalid_argument(message).with("data_dir", self.path.display()))
     }
 

@@ -1,10 +1,11 @@
 //! The network settings that a member's directory records, for an open that gives none.
 //!
-//! The file exists only while the cluster has other members. Without it, such an open would move the member to a loopback
+//! The file exists only while the cluster has other members, or the node has `peers`. Without it, such an open would move the member to a loopback
 //! port, and a copy of the directory would take its place. All calls block.
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::identity::Identity;
 use crate::types::config::{ArchiveOptions, DEFAULT_LISTEN, NodeOptions, TlsConfig, cluster_name};
 use crate::types::os::{machine_id, replace_file};
-use crate::types::{Error, Result};
+use crate::types::{Error, Kind, Result};
 
 pub(crate) const NAME: &str = "distkv-network.json";
 
@@ -28,6 +29,9 @@ struct Record {
     join: Vec<String>,
     http_listen: Option<String>,
     tls: TlsConfig,
+    /// Whether the secret was given as text, which is never recorded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_secret: bool,
     allow_plaintext: bool,
     same_user_only: bool,
     zone: Option<String>,
@@ -58,7 +62,8 @@ pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
         advertise: options.advertise.clone(),
         join: options.join.clone(),
         http_listen: options.http_listen.clone(),
-        tls: options.tls.clone(),
+        tls: TlsConfig { secret: None, ..options.tls.clone() },
+        needs_secret: options.tls.secret.is_some(),
         allow_plaintext: options.allow_plaintext,
         same_user_only: options.same_user_only,
         zone: options.zone.clone(),
@@ -77,6 +82,11 @@ pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// The recorded listen address.
+pub(crate) fn recorded_listen(dir: &Path) -> Option<SocketAddr> {
+    load(dir)?.listen.parse().ok()
 }
 
 /// Deletes the record, if there is one.
@@ -109,8 +119,19 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
     cluster_name::check(options.cluster_name.as_deref(), record.cluster_name.as_deref())
         .map_err(|error| error.with("data_dir", dir.display()))?;
     options.cluster_name = options.cluster_name.or(record.cluster_name);
-    if !options.tls.is_enabled() && !options.allow_plaintext {
-        (options.tls, options.allow_plaintext) = (record.tls, record.allow_plaintext);
+    let (secret, secret_file) = (options.tls.secret.clone(), options.tls.secret_file.clone());
+    let given = TlsConfig { secret, secret_file, ..TlsConfig::default() };
+    if options.tls == given && !options.allow_plaintext {
+        if !given.is_enabled() && record.needs_secret {
+            let cause = "the member has a secret, which its directory does not record; set secret or secret_file (--secret-file)";
+            return Err(Error::new(Kind::Unauthenticated, cause).with("data_dir", dir.display()));
+        } else if !given.is_enabled() {
+            (options.tls, options.allow_plaintext) = (record.tls, record.allow_plaintext);
+        } else if record.needs_secret || record.tls.secret_file.is_some() {
+            let TlsConfig { secret, secret_file, .. } = given;
+            options.tls = TlsConfig { secret, secret_file, ..record.tls };
+            options.allow_plaintext = record.allow_plaintext;
+        }
     }
     if addressed {
         options.same_user_only = record.same_user_only;

@@ -36,7 +36,7 @@ type LookupResult = Result<Vec<SocketAddr>, Arc<io::Error>>;
 /// Each use starts a lookup. If that is slow, the caller gets the previous result, and the next caller the new one. So
 /// lookups that outlast every timeout delay only the first use of a name.
 #[derive(Clone, Default)]
-pub(in crate::rpc) struct Resolver {
+pub(crate) struct Resolver {
     in_flight: Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<LookupResult>>>>>,
     previous: Arc<Mutex<HashMap<String, LookupResult>>>,
     /// How often each name with several addresses was dialed. Each dial begins with the next address.
@@ -52,7 +52,7 @@ impl Resolver {
     }
 
     /// All addresses of a host, with port 0.
-    pub(in crate::rpc) async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(crate) async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         if let Some(ip) = self.fixed {
             return Ok(vec![(ip, 0).into()]);
         }

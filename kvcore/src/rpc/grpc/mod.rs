@@ -39,7 +39,8 @@ mod socket;
 mod status;
 
 pub(super) use connection::LinkGuard;
-pub(super) use dns::{Resolver, host};
+pub(crate) use dns::Resolver;
+pub(super) use dns::host;
 pub(super) use listener::Transport;
 
 /// Packets to the peer. The streams are sent one after another.

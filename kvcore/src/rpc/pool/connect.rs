@@ -15,6 +15,9 @@ use crate::rpc::message::frame;
 use crate::types::config::is_dns_name;
 use crate::types::{Error, Kind, Result};
 
+/// How many nodes' denials a pool remembers.
+const MAX_DENIALS: usize = 64;
+
 pub(super) async fn dial(
     pool: Weak<Inner>,
     target: Target,
@@ -28,6 +31,10 @@ pub(super) async fn dial(
     };
     if let (Target::Node(node), Some(pool)) = (&target, pool.upgrade()) {
         pool.incarnations.set_rejection(*node, established.as_ref().err().and_then(Rejection::of));
+    }
+    // `establish` has recorded the other failures of the transport.
+    if established.as_ref().err().is_none_or(|it| it.kind().is_denial()) {
+        record_denial(&pool, &target, established.as_ref().err());
     }
     let is_node = pool.upgrade().is_some_and(|pool| pool.identity.lock().node.is_some());
     let retryable = |error| {
@@ -47,6 +54,19 @@ pub(super) async fn dial(
             }
             link.end(reason);
         }
+    }
+}
+
+/// Remembers the outcome of dialing a node if it is a denial, and otherwise forgets an earlier one.
+fn record_denial(pool: &Weak<Inner>, target: &Target, error: Option<&Error>) {
+    let (Target::Node(node), Some(pool)) = (target, pool.upgrade()) else { return };
+    let mut denials = pool.denials.lock();
+    denials.remove(node);
+    if let Some(denial) = error.filter(|it| it.kind().is_denial()) {
+        if denials.len() >= MAX_DENIALS {
+            denials.pop_first();
+        }
+        denials.insert(*node, denial.to_string());
     }
 }
 
@@ -106,6 +126,7 @@ async fn establish(
     let dialed =
         grpc::client::dial(address, resolver, window, link.activity().clone(), &transport.security)
             .await;
+    let dialed = dialed.inspect_err(|error| record_denial(pool, target, Some(error)));
     // One member with a bad certificate is no reason to fail a call: another may serve it.
     let (mut outgoing, mut incoming, principal) = dialed.map_err(|error| match target {
         Target::Address(_) => error,

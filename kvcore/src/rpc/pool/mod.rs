@@ -15,7 +15,7 @@ mod probe;
 pub(super) mod slots;
 pub(super) mod spares;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -77,6 +77,8 @@ pub(super) struct Inner {
     discovered: Mutex<(Vec<u64>, Vec<String>)>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Duration>>,
+    /// The nodes whose last dial failed because one side refused the other's credentials, and why.
+    denials: Mutex<BTreeMap<NodeId, String>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
     env: Environment,
     time: ClusterTime,
@@ -138,6 +140,7 @@ impl Pool {
             naming: Mutex::default(),
             joins: AtomicBool::new(false),
             warned: Mutex::default(),
+            denials: Mutex::default(),
             handler: Mutex::new(handler),
             time: ClusterTime::new(env.clock.clone()),
             env,

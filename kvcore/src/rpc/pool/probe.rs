@@ -62,6 +62,11 @@ impl Pool {
         Err(error.with("address", address))
     }
 
+    /// Why the last dial of a node failed, if one side refused the other's credentials.
+    pub(crate) fn denial(&self, node: NodeId) -> Option<String> {
+        self.0.denials.lock().get(&node).cloned()
+    }
+
     /// Whether the first lookup of the host of a `host:port` is still running.
     pub(crate) fn awaits_lookup(&self, address: &str) -> bool {
         self.0.resolver.is_pending(address)

@@ -1,4 +1,4 @@
-//! Loads the PEM files and reloads them when they change.
+//! Loads the secret or the PEM files, and reloads them when they change.
 //!
 //! The files replace those in use only as a set that works: the key matches, the chain is valid under the CA bundle, and
 //! a node's certificate names its advertised host. They may therefore be replaced one by one, in any order.
@@ -8,26 +8,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::crl::Crl;
-use super::identities::Identities;
-use super::pem::{certificates, invalid, invalid_because, read, separate_sections};
+use super::files::{Current, Files};
+use super::pem::invalid_because;
 use super::remembered::RememberedFile;
 use super::revocation::Revocations;
-use super::server_name;
-use super::verifier::{Verifier, expiry};
+use super::verifier::expiry;
+use super::{secret, server_name};
 use crate::tasks::spawn_blocking;
 use crate::types::access::Principal;
 use crate::types::config::TlsConfig;
-use crate::types::os::as_process;
 use crate::types::{Error, Result};
 
 const POLL: Duration = Duration::from_secs(1);
@@ -50,62 +44,6 @@ struct ReloadState {
     crl: Option<Vec<u8>>,
     /// Only a node with a data directory has one.
     remembered: Option<RememberedFile>,
-}
-
-struct Files {
-    ca: PathBuf,
-    /// The certificate and its key.
-    own: Option<(PathBuf, PathBuf)>,
-    /// A node's advertised host.
-    host: Option<ServerName<'static>>,
-    server_name: Option<ServerName<'static>>,
-    crl: OptionalFile,
-    identities: OptionalFile,
-}
-
-/// A file that must exist only if its own setting names it.
-struct OptionalFile {
-    path: PathBuf,
-    required: bool,
-}
-
-impl OptionalFile {
-    fn read(&self) -> Result<Option<Vec<u8>>> {
-        let absent = !self.required && matches!(as_process(|| self.path.try_exists()), Ok(false));
-        (!absent).then(|| read(&self.path)).transpose()
-    }
-}
-
-#[derive(PartialEq)]
-struct Contents {
-    ca: Vec<u8>,
-    cert: Vec<u8>,
-    key: Vec<u8>,
-    identities: Option<Vec<u8>>,
-}
-
-/// One version of the files, without the CRL file.
-pub(super) struct Loaded {
-    pub(super) client: Arc<ClientConfig>,
-    pub(super) server: Option<Arc<ServerConfig>>,
-    verifier: Arc<Verifier>,
-    contents: Contents,
-    chain: Vec<CertificateDer<'static>>,
-    authorities: Vec<CertificateDer<'static>>,
-}
-
-/// The certificates and revocation lists in use.
-#[derive(Clone)]
-pub(super) struct Current {
-    pub(super) loaded: Arc<Loaded>,
-    revocations: Arc<Revocations>,
-}
-
-impl Current {
-    /// The holder of a chain that is valid now and not revoked.
-    pub(super) fn identify(&self, chain: &[CertificateDer<'_>]) -> Result<Principal> {
-        self.loaded.verifier.identify(chain, &self.revocations)
-    }
 }
 
 impl Certificates {
@@ -182,6 +120,11 @@ impl Certificates {
         self.current().revocations.count
     }
 
+    /// A hash that differs between different lists of secrets; 0 without one.
+    pub(crate) fn secrets_hash(&self) -> u64 {
+        self.current().loaded.secrets_hash
+    }
+
     /// Whether a file on disk was rejected or needs repair.
     pub fn reload_failed(&self) -> bool {
         self.rejection.borrow().is_some()
@@ -196,14 +139,26 @@ impl Certificates {
         self.current.borrow().clone()
     }
 
-    /// The name that the certificate of the node at an address must have.
-    pub(super) fn server_name(&self, address: &str) -> Result<ServerName<'static>> {
-        self.files.server_name.clone().map_or_else(|| server_name(address), Ok)
+    /// Whether this process's certificate comes from a secret.
+    pub(super) fn has_secret(&self) -> bool {
+        self.files.secret.is_some()
     }
 
-    /// Whether a peer may have a certificate for its host in place of that name, as between nodes.
-    pub(super) fn also_accepts_host(&self) -> bool {
-        self.files.host.is_some() && self.files.server_name.is_some()
+    /// The name that the certificate of the node at an address should have, and the others that will do.
+    pub(super) fn server_names(
+        &self,
+        address: &str,
+    ) -> Result<(ServerName<'static>, Vec<ServerName<'static>>)> {
+        let (Files { server_name: chosen, host, .. }, loaded) =
+            (&self.files, self.current().loaded);
+        // Nodes accept each other's hosts in place of a chosen name.
+        let by_host = loaded.trusts_files && (chosen.is_none() || host.is_some());
+        let mut names = (chosen.iter().cloned())
+            .chain(by_host.then(|| server_name(address)).transpose()?)
+            .chain(secret::SERVER_NAME.try_into().ok().filter(|_| loaded.trusts_secret))
+            .unique();
+        let first = names.next().ok_or_else(|| Error::internal("no CA is trusted"))?;
+        Ok((first, names.collect()))
     }
 
     /// Returns when a peer's chain is no longer valid for this principal.
@@ -292,131 +247,6 @@ impl Certificates {
                 .map_err(invalid_because(cert_file, "peers refuse this certificate"))?;
         }
         revocations.check_installed(&self.files.crl.path)
-    }
-}
-
-impl Files {
-    fn of(config: TlsConfig, host: Option<ServerName<'static>>) -> Result<Files> {
-        let in_dir = |name| config.dir.as_ref().map(|dir| dir.join(name));
-        let incomplete = |what| {
-            Error::invalid_argument(format!(
-                "the TLS settings are incomplete; set tls_dir, or {what}"
-            ))
-        };
-        let ca = config.ca.or(in_dir("ca.crt")).ok_or_else(|| incomplete("tls_ca"))?;
-        let optional = host.is_none() && config.cert.is_none() && config.key.is_none();
-        let own = config.cert.or(in_dir("tls.crt")).zip(config.key.or(in_dir("tls.key")));
-        let own = match optional {
-            true => own.filter(|(cert, key)| as_process(|| cert.exists() || key.exists())),
-            false => Some(own.ok_or_else(|| incomplete("both tls_cert and tls_key"))?),
-        };
-        let file = |set: Option<PathBuf>, name| OptionalFile {
-            required: set.is_some(),
-            path: set.or(in_dir(name)).unwrap_or_default(),
-        };
-        let (crl, identities) =
-            (file(config.crl, "ca.crl"), file(config.identities, "identities.json"));
-        let server_name = config.server_name.map(ServerName::try_from);
-        let server_name = server_name.transpose().map_err(|_| {
-            let message = "tls_server_name must be a DNS name or an IP address, without a port";
-            Error::invalid_argument(message)
-        })?;
-        Ok(Files { ca, own, host, server_name, crl, identities })
-    }
-
-    fn read(&self) -> Result<Contents> {
-        let ca = read(&self.ca)?;
-        let (cert, key) = match &self.own {
-            Some((cert, key)) => (read(cert)?, read(key)?),
-            None => Default::default(),
-        };
-        Ok(Contents { ca, cert, key, identities: self.identities.read()? })
-    }
-
-    fn lists(&self, crl: Option<&[u8]>) -> Result<Vec<Arc<Crl>>> {
-        crl.map_or(Ok(Vec::new()), |contents| Crl::parse_all(&self.crl.path, contents))
-    }
-
-    fn parse(
-        &self,
-        contents: Contents,
-        installed: Vec<Arc<Crl>>,
-        remembered: Vec<Arc<Crl>>,
-    ) -> Result<Current> {
-        let Contents { ca: ca_pem, cert: cert_pem, key: key_pem, identities } = &contents;
-        #[expect(
-            deprecated,
-            reason = "ring has no post-quantum key exchange; docs/security.md states that limit"
-        )]
-        let provider = Arc::new(crypto::ring::default_provider());
-        let (authorities, mut roots) = (certificates(&self.ca, ca_pem)?, RootCertStore::empty());
-        let revocations = Arc::new(Revocations::new(&authorities, installed, remembered));
-        let identities = Identities::parse(&self.identities.path, identities.as_deref())?;
-        const BAD_CA: &str = "the CA bundle holds an unusable certificate";
-        authorities
-            .iter()
-            .try_for_each(|ca| roots.add(ca.clone()))
-            .map_err(invalid_because(&self.ca, BAD_CA))?;
-        let roots = Arc::new(roots);
-        let chains = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-            .build()
-            .map_err(invalid_because(&self.ca, BAD_CA))?;
-        let verifier = Arc::new(Verifier { chains, identities });
-        let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
-            .build()
-            .map_err(invalid_because(&self.ca, BAD_CA))?;
-        let unsupported = |error| Error::internal("TLS cannot be set up").because(error);
-        let client = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
-            .map_err(unsupported)?
-            .with_webpki_verifier(servers.clone());
-
-        let (mut chain, mut server) = (Vec::new(), None);
-        let mut client = match &self.own {
-            None => client.with_no_client_auth(),
-            Some((cert_file, key_file)) => {
-                chain = certificates(cert_file, cert_pem)?;
-                // Without the cause, which may quote the file.
-                let key = PrivateKeyDer::from_pem_slice(&separate_sections(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
-                const BAD_PAIR: &str = "the certificate must be X.509 v3 and match its key (RSA of 2048 bits or more, P-256, P-384 or Ed25519)";
-                if let Some((host, (leaf, rest))) = self.host.as_ref().zip(chain.split_first()) {
-                    let verify =
-                        |name| servers.verify_server_cert(leaf, rest, name, &[], UnixTime::now());
-                    let verified = verify(host)
-                        .or_else(|error| self.server_name.as_ref().map_or(Err(error), verify));
-                    verified.map_err(invalid_because(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host or tls_server_name; see `distkv certs node`"))?;
-                    if verifier
-                        .identify(&chain, &revocations)
-                        .map_err(invalid_because(cert_file, "peers would refuse this node"))?
-                        != Principal::Node
-                    {
-                        return Err(invalid(
-                            cert_file,
-                            "this is not a node certificate; its subject needs CN=node or OU=distkv-node, unless tls_identities maps it to `node`",
-                        ));
-                    }
-                    let builder = ServerConfig::builder_with_provider(provider)
-                        .with_safe_default_protocol_versions()
-                        .map_err(unsupported)?;
-                    let mut config = builder
-                        .with_client_cert_verifier(verifier.clone())
-                        .with_single_cert(chain.clone(), key.clone_key())
-                        .map_err(invalid_because(cert_file, BAD_PAIR))?;
-                    config.alpn_protocols = vec![b"h2".to_vec()];
-                    // A resumed session would keep a certificate that has been replaced.
-                    config.session_storage = Arc::new(NoServerSessionStorage {});
-                    server = Some(Arc::new(config));
-                }
-                client
-                    .with_client_auth_cert(chain.clone(), key)
-                    .map_err(invalid_because(cert_file, BAD_PAIR))?
-            }
-        };
-        client.alpn_protocols = vec![b"h2".to_vec()];
-        client.resumption = Resumption::disabled();
-        let client = Arc::new(client);
-        let loaded = Arc::new(Loaded { client, server, verifier, contents, chain, authorities });
-        Ok(Current { loaded, revocations })
     }
 }
 

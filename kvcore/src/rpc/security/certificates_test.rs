@@ -9,6 +9,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::CertificateRevocationListDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use super::*;
 

@@ -1,6 +1,7 @@
 //! Transport security: authenticates the peer of a connection. Authorization is left to the node.
 //!
-//! - `certificates` loads and reloads the PEM files; `verifier` checks a peer's chain against them.
+//! - `certificates` loads and reloads what `files` parses; `verifier` checks a peer's chain against that.
+//! - `secret` derives the certificates from a secret instead.
 //! - `pem` reads the files, and `identities` maps SANs to users.
 //! - `crl` parses revocation lists, `revocation` applies them, and `remembered` saves them for a restart.
 //! - `host_key` authenticates the processes of a shared store. For other local clients, `os_user` finds the socket's owner.
@@ -10,12 +11,14 @@
 
 mod certificates;
 mod crl;
+mod files;
 mod host_key;
 mod identities;
 mod os_user;
 mod pem;
 mod remembered;
 mod revocation;
+mod secret;
 mod verifier;
 
 use std::io;
@@ -28,6 +31,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 
 pub use self::certificates::Certificates;
 pub use self::host_key::{HostKey, HostKeys};
+pub(crate) use self::secret::secret_ca_bundle;
 use crate::tasks::spawn_blocking;
 use crate::types::access::{Principal, TokenHash};
 use crate::types::{Error, Kind, Result};
@@ -88,9 +92,12 @@ impl Security {
                 let remote = Remote::of(tls, stream.get_ref().1);
                 return Ok((Box::new(stream), remote));
             }
-            Some(_) if !self.allow_plaintext => {
-                Err(unauthenticated("the node requires TLS; connect with tls_dir (--tls-dir)"))
-            }
+            Some(tls) if !self.allow_plaintext => Err(unauthenticated(match tls.has_secret() {
+                true => {
+                    "the node requires TLS; connect with its secret (secret_file, --secret-file), or with tls_ca and a token"
+                }
+                false => "the node requires TLS; connect with tls_dir (--tls-dir)",
+            })),
             _ if first_byte == host_key::MARKER => {
                 let key = self.host_key(None).await.ok_or(io::ErrorKind::PermissionDenied)?;
                 key.accept(&mut stream, (peer, local)).await?;
@@ -119,11 +126,12 @@ impl Security {
     ) -> Result<(Box<dyn Stream>, Remote)> {
         if let Some(tls) = &self.tls {
             let connector = TlsConnector::from(tls.current().loaded.client.clone());
-            let mut connected =
-                connector.connect(tls.server_name(address)?, connect().await?).await;
-            if connected.is_err() && tls.also_accepts_host() {
-                connected =
-                    connector.connect(server_name(address)?, connect().await?).await.or(connected);
+            let (name, other_names) = tls.server_names(address)?;
+            let mut connected = connector.connect(name, connect().await?).await;
+            for name in other_names {
+                if connected.is_err() {
+                    connected = connector.connect(name, connect().await?).await.or(connected);
+                }
             }
             let error = match connected {
                 Ok(stream) => {
@@ -139,9 +147,10 @@ impl Security {
             };
             let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
             if let Some(rustls::Error::InvalidCertificate(_)) = cause {
-                return Err(unauthenticated(
-                    "the node's certificate was rejected; check the CA bundle and the host name, or set tls_server_name",
-                )
+                return Err(unauthenticated(match tls.has_secret() {
+                    true => "the node has another secret, or certificate files; give both sides the same secret",
+                    false => "the node's certificate was rejected; check the CA bundle and the host name, or set tls_server_name",
+                })
                 .because(error));
             }
             if !self.allow_plaintext {

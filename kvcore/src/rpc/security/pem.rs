@@ -19,14 +19,17 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
             "a TLS option holds the contents of a file; give the file's path",
         ));
     }
+    read_file(path).map_err(invalid_because(path, "cannot read the TLS file"))
+}
+
+pub(super) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let read = as_process(|| {
+    as_process(|| {
         path.metadata().and_then(|found| match found.is_file() && found.len() <= MAX_FILE_BYTES {
             true => File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes),
             false => Err(io::Error::other("it must be a regular file of at most 1 MiB")),
         })
-    });
-    read.map_err(invalid_because(path, "cannot read the TLS file"))?;
+    })?;
     Ok(bytes)
 }
 

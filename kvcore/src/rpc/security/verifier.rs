@@ -15,6 +15,7 @@ use x509_parser::parse_x509_certificate;
 use super::identities::Identities;
 use super::pem::rejected;
 use super::revocation::Revocations;
+use super::secret::is_from_secret;
 use crate::types::Result;
 use crate::types::access::{NODE_USER, Principal, check_name};
 
@@ -39,9 +40,10 @@ impl Verifier {
             return Ok(Principal::Anonymous);
         };
         self.chains.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(|error| {
-            rejected(
-                "it must be a current X.509 v3 certificate from a trusted CA, and allow clientAuth",
-            )
+            rejected(match is_from_secret(leaf) {
+                true => "it comes from a secret that the other side does not have. Only the first in a list identifies a process; put the current one first",
+                false => "it must be a current X.509 v3 certificate from a trusted CA, and allow clientAuth",
+            })
             .because(error)
         })?;
         revocations.check(chain)?;

@@ -12,6 +12,7 @@ pub(crate) mod cluster_name;
 mod node;
 mod options;
 mod scaling;
+mod secret;
 mod security;
 mod storage;
 mod timers;
@@ -26,6 +27,9 @@ pub(crate) use node::{DEFAULT_LISTEN, is_dns_name, listen_address};
 pub use node::{NodeConfig, check_address, weight_milli};
 pub use options::{BackupSchedule, NodeOptions, ScrubConfig};
 pub use scaling::{Rescale, Scaling};
+#[doc(hidden)]
+pub use secret::new_secret;
+pub(crate) use secret::{SECRET_PREFIX, Secrets, may_be_secret};
 pub use security::{Credentials, TlsConfig};
 pub use storage::StorageConfig;
 pub use timers::Timers;

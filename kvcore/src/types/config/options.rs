@@ -25,7 +25,7 @@ pub struct NodeOptions {
     /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
     /// Default: the highest that this version supports.
     pub feature_level: Option<FeatureLevel>,
-    /// The TLS files. With TLS, every connection must authenticate. Default: no TLS.
+    /// The secret or the TLS files. With TLS, every connection must authenticate. Default: no TLS.
     pub tls: TlsConfig,
     /// Also accept and dial plaintext, with full access, while a cluster moves to TLS. Default: false.
     pub allow_plaintext: bool,
@@ -62,6 +62,8 @@ pub struct NodeOptions {
     pub cluster_name: Option<String>,
     /// Whether `listen` was set by name, even to its default.
     pub(crate) listen_chosen: bool,
+    /// Whether `join` comes from the setting `peers`, so that the node chooses the addresses that were not set.
+    pub(crate) has_peers: bool,
     /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.
     pub(crate) former: Option<(ClusterId, Vec<String>)>,
 }

@@ -1,12 +1,13 @@
-//! TLS files and client credentials.
+//! TLS settings and client credentials.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use super::cluster_name;
+use super::secret::{SECRET_PREFIX, Secrets};
 use crate::types::error::{Error, Result};
 
-/// The PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
+/// The secret or the PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct TlsConfig {
@@ -24,6 +25,13 @@ pub struct TlsConfig {
     pub identities: Option<PathBuf>,
     /// The name that nodes' certificates must have. Default: the host that is connected to.
     pub server_name: Option<String>,
+    /// A file with the cluster's secret, in place of `dir`, `cert` and `key`. With several, the first identifies this
+    /// process, and all are accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_file: Option<PathBuf>,
+    /// The same as text, from the setting `secret`.
+    #[serde(skip)]
+    pub(crate) secret: Option<Secrets>,
 }
 
 impl TlsConfig {
@@ -46,6 +54,7 @@ impl TlsConfig {
             &mut self.key,
             &mut self.crl,
             &mut self.identities,
+            &mut self.secret_file,
         ]
         .into_iter()
         .flatten()
@@ -56,7 +65,7 @@ impl TlsConfig {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Credentials {
-    /// The TLS files.
+    /// The secret or the TLS files.
     pub tls: TlsConfig,
     /// A user's token. It takes precedence over the certificate's identity.
     pub token: Option<String>,
@@ -68,6 +77,11 @@ impl Credentials {
     pub(crate) fn validate(&self) -> Result<()> {
         self.cluster_name.as_deref().map_or(Ok(()), cluster_name::validate)?;
         let Some(token) = &self.token else { return Ok(()) };
+        if token.trim().starts_with(SECRET_PREFIX) {
+            return Err(Error::invalid_argument(
+                "the token is a secret; set secret or secret_file instead",
+            ));
+        }
         if !self.tls.is_enabled() {
             return Err(Error::invalid_argument(
                 "a token is only sent over TLS; set tls_ca or tls_dir",

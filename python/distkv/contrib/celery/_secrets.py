@@ -1,4 +1,4 @@
-"""Keeps tokens out of Celery's reports, which hide only a URL's password."""
+"""Keeps tokens and secrets out of Celery's reports, which hide only a URL's password."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -8,15 +8,15 @@ from typing import Any
 from celery.app import utils
 
 _MASK = "********"
-_TOKEN = re.compile(r"(distkv://[^?]*\?(?:[^&]*&)*?token=)[^&]*", re.IGNORECASE)
+_CREDENTIAL = re.compile(r"([?&](?:token|secret)=)[^&]*", re.IGNORECASE)
 
 
 def redacted(value: Any) -> Any:
-    """A setting without the tokens in its locations and options."""
+    """A setting without the tokens and secrets in its locations and options."""
     if isinstance(value, str):
-        return _TOKEN.sub(rf"\g<1>{_MASK}", value)
+        return _CREDENTIAL.sub(rf"\g<1>{_MASK}", value) if "distkv://" in value.lower() else value
     if isinstance(value, Mapping):
-        return {name: _MASK if name == "token" else redacted(item) for name, item in value.items()}
+        return {name: _MASK if name in ("secret", "token") else redacted(item) for name, item in value.items()}
     return type(value)(map(redacted, value)) if type(value) in (list, tuple) else value
 
 

@@ -29,6 +29,7 @@ SCHEDULED = b"%eta"
 PRIORITIES = (b"", b"%p3", b"%p6", b"%p9")
 SUFFIXES = (SCHEDULED, *PRIORITIES)
 
+_CLIENT_OPTIONS = ("cluster_name", "secret", "secret_file", "token", "timeout")
 _QUEUE_NAME_BYTES = 200
 _PREFIX_BYTES = 100
 
@@ -45,7 +46,7 @@ class Store(Namespace):
         # Applications that Redis's option kept apart must stay apart.
         prefix = options.get("key_prefix", options.get("global_keyprefix") or "")
         # The other options are kombu's and Celery's.
-        names = [name for name in options if name in ("cluster_name", "token", "timeout") or name.startswith("tls_")]
+        names = [name for name in options if name in _CLIENT_OPTIONS or name.startswith("tls_")]
         super().__init__(url, "celery", prefix, {name: options[name] for name in names})
         self.has_timeout = "timeout" in options or re.search("[?&]timeout=", str(url)) is not None
         self.is_member = is_member(url)

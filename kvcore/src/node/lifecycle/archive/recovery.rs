@@ -176,7 +176,7 @@ impl Recovery {
             if reader.header().tls
                 && !(options.tls.is_enabled() || options.allow_plaintext || options.same_user_only)
             {
-                let message = "the archive's cluster ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
+                let message = "the archive's cluster ran with TLS; set secret_file (--secret-file) or tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
                 return Err(Error::invalid_argument(message));
             }
             let founding = &options.founding;

@@ -31,9 +31,18 @@ class SecurityTest {
         }
         NodeOptions().settings(settings).let { shown.addAll(listOf(it, it.values)) }
         ConnectOptions().settings(settings).let { shown.addAll(listOf(it, it.values)) }
+        shown += io.distkv.ffi.NodeOptions(settings = settings)
+        shown += io.distkv.ffi.ClientOptions(1, settings)
         for (text in shown.map { if (it is Throwable) it.stackTraceToString() else "$it" }) {
             assertFalse("0123456789" in text || "9876543210" in text, text)
         }
+    }
+
+    @Test
+    fun `peers chooses the address of a node`(): Unit = runBlocking {
+        val peers = java.net.ServerSocket(0).use { "127.0.0.1:${it.localPort}" }
+        val settings = mapOf("peers" to peers, "http_listen" to "127.0.0.1:0", "secret" to "0123456789abcdef".repeat(2))
+        Node.start(settings = settings).use { assertEquals(peers, it.address) }
     }
 
     @Test
