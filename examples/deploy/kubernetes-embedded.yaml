@@ -32,9 +32,9 @@ spec:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: shop-backups
+  name: shop-archive
 spec:
-  # Any pod may take the next backup.
+  # Any pod may write it. With a bucket, set archive=s3://BUCKET/PREFIX and remove this claim.
   accessModes: [ReadWriteMany]
   resources:
     requests: {storage: 20Gi}
@@ -89,9 +89,6 @@ spec:
             - --no-control-socket # the home directory is read-only
             - shop:app
           env:
-            - name: POD_IP
-              valueFrom:
-                fieldRef: {fieldPath: status.podIP}
             - name: NAMESPACE
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
@@ -100,12 +97,9 @@ spec:
                 fieldRef: {fieldPath: spec.nodeName}
             # cluster_name keeps out the pods of other services and namespaces. zone spreads replicas over machines.
             - name: LOCATION
-              value: "distkv:///var/lib/distkv/data?ephemeral=true&drain_timeout=25s\
-                &cluster_name=shop.$(NAMESPACE)&zone=$(NODE_NAME)\
-                &listen=$(POD_IP):7400&http_listen=0.0.0.0:7480\
-                &join=shop-peers.$(NAMESPACE).svc:7400&bootstrap_expect=3\
-                &tls_dir=/etc/distkv/tls&tls_server_name=shop-peers\
-                &backup_dir=/var/backups/distkv&backup_interval=1h&backup_keep=24"
+              value: "distkv:///var/lib/distkv/data?cluster_name=shop.$(NAMESPACE)&zone=$(NODE_NAME)\
+                &peers=shop-peers.$(NAMESPACE).svc:7400&drain_timeout=25s\
+                &secret_file=/etc/distkv/secret/shop&archive=/var/backups/distkv/archive"
           ports:
             - {name: web, containerPort: 8000}
             - {name: grpc, containerPort: 7400}
@@ -139,17 +133,16 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/distkv}
-            - {name: backups, mountPath: /var/backups/distkv}
-            # Without subPath, so that renewed certificates reach the running pod.
-            - {name: tls, mountPath: /etc/distkv/tls, readOnly: true}
+            - {name: archive, mountPath: /var/backups/distkv}
+            - {name: secret, mountPath: /etc/distkv/secret, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         # No sizeLimit: the pods that store data would exceed it, and be evicted, at the same time.
         - name: data
           emptyDir: {}
-        - name: backups
-          persistentVolumeClaim: {claimName: shop-backups}
-        - name: tls
-          secret: {secretName: shop-tls, defaultMode: 0440}
+        - name: archive
+          persistentVolumeClaim: {claimName: shop-archive}
+        - name: secret
+          secret: {secretName: shop-secret, defaultMode: 0440}
         - name: tmp
           emptyDir: {medium: Memory}

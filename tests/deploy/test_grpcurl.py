@@ -101,3 +101,21 @@ def test_a_token_has_its_users_permissions(node, tmp_path):
     run(node.binary, "user", "remove", "alice", *as_root)
     assert "Unauthenticated" in call(node, bearer, "Get", b"app/fruit").stderr
     assert token not in node.log.read_text()
+
+
+def test_a_secrets_certificate_and_a_token_are_enough(node, tmp_path):
+    secret, other = tmp_path / "secret", tmp_path / "other"
+    for file in secret, other:
+        run(node.binary, "secret", "new", file)
+    node.launch(f"--secret-file={secret}", tls=False)
+    node.wait_ready()
+    token = run(node.binary, "token", "create", "root", "--endpoints", node.address, "--secret-file", secret).strip()
+    bearer = ["-H", f"authorization: Bearer {token}"]
+    node.tls.mkdir()
+
+    (node.tls / "ca.crt").write_text(run(node.binary, "secret", "ca", "--secret-file", secret))
+    for name in [], ["-authority", "distkv"]:
+        assert_round_trip(node, [*bearer, *name])
+    assert "Unauthenticated" in call(node, [], "Get", b"app/fruit").stderr
+    (node.tls / "ca.crt").write_text(run(node.binary, "secret", "ca", "--secret-file", other))
+    assert "unknown authority" in call(node, bearer, "Get", b"app/fruit").stderr

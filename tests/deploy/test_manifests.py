@@ -28,8 +28,8 @@ def embedded(examples):
 
 
 def location_of(container, namespace="test"):
-    """Returns the directory and the settings in a container's LOCATION, as a pod at 10.0.0.1 gets it."""
-    fields = {"status.podIP": "10.0.0.1", "metadata.namespace": namespace, "spec.nodeName": "worker-1.internal"}
+    """Returns the directory and the settings in a container's LOCATION."""
+    fields = {"metadata.namespace": namespace, "spec.nodeName": "worker-1.internal"}
     environment = {}
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
@@ -158,23 +158,20 @@ def test_the_deployments_command_forms_a_cluster(examples, embedded, cluster, tm
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     ready = container["readinessProbe"]["httpGet"]
     _, settings = location_of(container)
-    tls, backups = tmp_path / "pods", tmp_path / "backups"
-    backups.mkdir()
-    run(cluster.nodes[0].binary, "certs", "node", settings["tls_server_name"], "--ca", cluster.ca, "--out", tls)
+    run(cluster.nodes[0].binary, "secret", "new", tmp_path / "secret")
 
     def start_pod(node):
         web = HttpEndpoint()
         local = {
-            f"10.0.0.1:{ports['grpc']}": node.address,
-            f"0.0.0.0:{ports[ready['port']]}": node.http.address,
             f"0.0.0.0:{ports[container['livenessProbe']['tcpSocket']['port']]}": web.address,
             f"shop-peers.test.svc:{ports['grpc']}": cluster.endpoints,
-            "/etc/distkv/tls": tls,
-            "/var/backups/distkv": backups,
+            "/etc/distkv/secret/shop": tmp_path / "secret",
+            "/var/backups/distkv/archive": tmp_path / "archive",
         }
         query = "&".join(
             f"{name}={local[text] if re.search('[:/]', text) else text}" for name, text in settings.items()
         )
+        query += f"&listen={node.address}&http_listen={node.http.address}"  # the pods share one machine
         environment = {"LOCATION": f"distkv://{node.directory}?{query}&disk_reserve=0"}
         command = [re.sub(r"(?<=--bind=).*", lambda match: local[match[0]], word) for word in container["command"]]
         node.process = node.cleanup.enter_context(spawn(sys.executable, "-Bm", *command, env=environment, cwd=examples))
@@ -223,18 +220,19 @@ def test_the_deployment_is_consistent(examples, embedded):
     volumes = {volume["name"]: volume for volume in pod["volumes"]}
     mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"]}
     assert "emptyDir" in mounts[directory.rpartition("/")[0]]
-    assert settings["ephemeral"] == "true"
-    claim = mounts[settings["backup_dir"]]["persistentVolumeClaim"]["claimName"]
+    assert settings["peers"].endswith(f":{ports['grpc']}")
+    assert ports[container["readinessProbe"]["httpGet"]["port"]] == ports["grpc"] + 80
+    claim = mounts[settings["archive"].rpartition("/")[0]]["persistentVolumeClaim"]["claimName"]
     assert embedded[f"PersistentVolumeClaim/{claim}"]["accessModes"] == ["ReadWriteMany"]
-    readme = (examples / "README.md").read_text()
-    assert f"secret generic {mounts[settings['tls_dir']]['secret']['secretName']} " in readme
-    assert f"certs node {settings['tls_server_name']} " in readme
+    mount, _, file = settings["secret_file"].rpartition("/")
+    command = f"secret generic {mounts[mount]['secret']['secretName']} --from-file {file}="
+    assert command in (examples / "README.md").read_text()
 
     # Peers must find unready pods, and requests must not.
     assert peers["clusterIP"] == "None"
     assert peers["publishNotReadyAddresses"]
     assert "publishNotReadyAddresses" not in web
-    assert deployment["replicas"] / 2 < int(settings["bootstrap_expect"]) <= deployment["replicas"]
+    assert deployment["replicas"] >= int(settings.get("bootstrap_expect", 3))
     assert deployment["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
 
     assert settings["zone"] == "worker-1.internal"

@@ -102,10 +102,16 @@ class Fleet:
                 name: stack.enter_context(socket.create_server((str(self._network), 0))).getsockname()[1]
                 for name in template.ports
             }
-        self.tls = {"tls_dir": str(root / "tls"), "tls_server_name": template.setting("tls_server_name")}
-        for arguments in ["ca", "ca"], ["node", self.tls["tls_server_name"], "--ca=ca", "--out=tls"]:
-            subprocess.run([PROGRAM, "certs", *arguments], cwd=root, check=True, stdout=subprocess.DEVNULL, timeout=120)
-        (root / "backups").mkdir()
+        for name in "archive", "backups", "secret":
+            (root / name).mkdir()
+        if server_name := template.settings().get("tls_server_name"):
+            self.tls = {"tls_dir": str(root / "tls"), "tls_server_name": server_name}
+            commands = [["certs", "ca", "ca"], ["certs", "node", server_name, "--ca=ca", "--out=tls"]]
+        else:
+            self.tls = {"secret_file": str(root / "secret/shop")}
+            commands = [["secret", "new", "secret/shop"]]
+        for arguments in commands:
+            subprocess.run([PROGRAM, *arguments], cwd=root, check=True, stdout=subprocess.DEVNULL, timeout=120)
         compiler = ["cc", "-shared", "-fPIC", "-o", str(root / "resolver.so"), str(HERE / "resolver.c"), "-ldl"]
         subprocess.run(compiler, check=True, timeout=120)
 
@@ -122,6 +128,7 @@ class Fleet:
     def start(self) -> Instance:
         """Starts an instance with a new address and an empty disk."""
         host, template = str(self._network + len(self.instances)), self.template
+        settings = template.settings()
         # Each revision is spread over the machines by itself.
         taken = [instance.machine for instance in self.running if instance.revision == self.revision]
         machine = min(MACHINES, key=taken.count)
@@ -137,7 +144,7 @@ class Fleet:
             "PYTHONPATH": str(SERVICES),
             "JOURNAL": str(journal),
             "LD_PRELOAD": str(self._root / "resolver.so"),
-            "ROLLOUT_NAME": template.setting("join").partition(":")[0],
+            "ROLLOUT_NAME": (settings.get("peers") or settings["join"]).partition(":")[0],
             "ROLLOUT_RECORDS": str(self._root / "records"),
         }
         command = [template.localize(word, host, self.ports, disk) for word in template.image.command]

@@ -27,8 +27,7 @@ SETTLE_SECONDS = 20
 def connect(fleet: Fleet) -> distkv.Client:
     """A thin client of the running instances."""
     addresses = [f"{it.host}:{fleet.ports['grpc']}" for it in fleet.running]
-    tls = fleet.tls
-    return distkv.connect(addresses, timeout=60, tls_dir=tls["tls_dir"], tls_server_name=tls["tls_server_name"])
+    return distkv.connect(addresses, timeout=60, secret_file=fleet.tls["secret_file"])
 
 
 def packets(fleet: Fleet) -> dict[int, dict[str, int]]:

@@ -57,16 +57,20 @@ class Template:
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], value)
         values["LOCATION"] += "&disk_reserve=0"  # dozens of pods share one disk
+        if "&peers=" in values["LOCATION"]:
+            values["LOCATION"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
+        # The archive would hide a loss in a drain.
+        values["LOCATION"] = values["LOCATION"].replace("&archive=", "&backup_dir=")
         return values
 
-    def setting(self, name: str) -> str:
-        """A setting that is the same in all pods."""
-        return dict(parse_qsl(urlsplit(self.environment("", "")["LOCATION"]).query))[name]
+    def settings(self) -> dict[str, str]:
+        """The settings, for those that are the same in all pods."""
+        return dict(parse_qsl(urlsplit(self.environment("", "")["LOCATION"]).query))
 
     def localize(self, text: str, host: str, ports: Mapping[str, int], disk: Path) -> str:
         """Replaces ports, the wildcard address and mount paths. The volumes that pods share are beside `disk`."""
         mounts = {mount["name"]: mount["mountPath"] for mount in self.container["volumeMounts"]}
         local = {"0.0.0.0": host, mounts["data"]: str(disk)}
-        local |= {mounts[name]: str(disk.with_name(name)) for name in ("tls", "backups")}
+        local |= {mounts[name]: str(disk.with_name(name)) for name in mounts.keys() - {"data", "tmp"}}
         local |= {f"{sign}{port}": f"{sign}{ports[name]}" for name, port in self.ports.items() for sign in ":="}
         return re.sub("|".join(map(re.escape, local)), lambda match: local[match[0]], text)
