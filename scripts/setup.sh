@@ -56,6 +56,7 @@ missing_packages() {
     (PATH=$PATH:/usr/sbin:/sbin have mkfs.ext4) || printf 'e2fsprogs\n'
     have mount || printf 'mount\n'
     have unshare || printf 'util-linux\n'
+    (PATH=$PATH:/usr/sbin:/sbin have ip) || printf 'iproute2\n'
     # Tests set the calendars of nodes wrong.
     [ -n "$(compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1')" ] || printf 'libfaketime\n'
     have pkg-config || printf 'pkg-config\n'

@@ -77,6 +77,7 @@ def test_all_that_is_offered_is_documented() -> None:
 def test_the_programs_of(page: str, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are one program, from top to bottom. What stands behind `print(..)  #` is printed, in that order."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("STORE_URL", "./first")
     programs = re.findall(r"^```python\n(.*?)^```", (REPOSITORY / page).read_text(), re.DOTALL | re.MULTILINE)
     program = "\n".join(programs)
     expected = re.findall(r"^ *print\(.*\)  # (.*)$", program, re.MULTILINE)

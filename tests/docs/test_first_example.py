@@ -1,0 +1,66 @@
+"""The README's first example works as written. Only the bucket in its URL is replaced, by a directory."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import distkv
+import pytest
+from processes import run, run_unchecked, spawn
+
+HERE = Path(__file__).resolve().parent
+README = (HERE.parents[1] / "README.md").read_text()
+EXAMPLE = re.search(r"^```python\n(.*?)^```", README, re.DOTALL | re.MULTILINE)[1]
+LAPTOP, PRODUCTION = re.findall(r"^STORE_URL='?([^\s']+)", README, re.MULTILINE)
+NAMESPACES = ["unshare", "--map-root-user", "--net", "--mount"]
+
+
+@pytest.fixture(autouse=True)
+def example(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("STORE_URL", raising=False)
+    monkeypatch.setenv("PATH", f"{os.environ['PATH']}:/usr/sbin")
+    Path("example.py").write_text(EXAMPLE)
+
+
+def test_it_runs_twice_on_a_directory():
+    revisions = []
+    for _ in range(2):
+        done = run_unchecked(sys.executable, "example.py", env={"STORE_URL": LAPTOP})
+        assert (done.returncode, done.stdout, done.stderr) == (0, "b'on'\n", "")
+        with distkv.connect(LAPTOP) as db:
+            revisions.append(db.get_entry("flags/checkout").revision)
+    assert revisions[0] < revisions[1]
+
+
+def test_the_manual_has_the_same_example():
+    for page in "embedding.md", "python.md":
+        assert EXAMPLE.splitlines()[3] in (HERE.parents[1] / "docs" / page).read_text()
+    assert PRODUCTION in (HERE.parents[1] / "docs/embedding.md").read_text()
+
+
+@pytest.mark.parametrize(
+    ("scenario", "server"),
+    [
+        ("deploy_and_scale_to_zero", "gunicorn"),
+        ("deploy_and_scale_to_zero", "uvicorn"),
+        ("adopt_and_rotate", "gunicorn"),
+        ("list_hosts_and_secondary_addresses", "gunicorn"),
+    ],
+)
+def test_its_instances_are_a_cluster(scenario, server, tmp_path):
+    if run_unchecked(*NAMESPACES, "ip", "link", "add", "name", "hub", "type", "bridge").returncode:
+        pytest.skip("this user cannot create a network in a namespace")
+    url = re.sub(r"s3://[^&]*", str(tmp_path / "archive"), PRODUCTION)
+    # A file, because the pods would keep a pipe open.
+    with (
+        Path("scenario.log").open("w") as log,
+        spawn(
+            *NAMESPACES, sys.executable, HERE / "pods.py", scenario, server, url, stdout=log, stderr=subprocess.STDOUT
+        ) as process,
+    ):
+        status = process.wait(600)
+    print(Path("scenario.log").read_text())
+    assert status == 0, run("tail", "-n", "20", *sorted(tmp_path.glob("pod*.log"))[-5:])
