@@ -13,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from http.client import HTTPConnection, HTTPException
@@ -59,18 +60,18 @@ shift 2; exec "$@" >&2
 """
 
 
-def run(line):
+def run(line: str) -> str:
     return subprocess.run(line.split(), check=True, timeout=60, stdout=subprocess.PIPE, text=True).stdout
 
 
-def until(condition, what):
+def until(condition: Callable[[], object], what: str) -> None:
     deadline = time.monotonic() + 120
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.1)
 
 
-def request(host, port, method, path):
+def request(host: str, port: int, method: str, path: str) -> tuple[int, str]:
     with closing(HTTPConnection(host, port, timeout=30)) as connection:
         connection.request(method, path)
         response = connection.getresponse()
@@ -78,9 +79,9 @@ def request(host, port, method, path):
 
 
 class Pod:
-    def __init__(self, number, command, url, secrets):
+    def __init__(self, number: int, command: list[str], url: str, secrets: list[str]) -> None:
         self.host, self.dir, self.log = f"10.1.0.{number}", ROOT / f"pod{number}", ROOT / f"pod{number}.log"
-        self.in_flight = set()
+        self.in_flight: set[str] = set()
         for name in "disk", "run/secrets":
             (self.dir / name).mkdir(parents=True)
         (self.dir / "run/secrets/shop").write_text("".join(secrets))
@@ -89,16 +90,23 @@ class Pod:
         (self.dir / "hosts").write_text("".join(hosts))
         env = os.environ | {"STORE_URL": url, "LD_PRELOAD": str(ROOT / "resolver.so"), "HOME": str(self.dir)}
         env |= {"ROLLOUT_NAME": "shop-peers", "ROLLOUT_RECORDS": str(ROOT / "records")}
-        entry = ["unshare", "--net", "--mount", "sh", "-ec", ENTRY, self.host, f"pod{number}", self.dir]
+        entry = ["unshare", "--net", "--mount", "sh", "-ec", ENTRY, self.host, f"pod{number}", str(self.dir)]
         with self.log.open("w") as log:
-            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
-            self.process = subprocess.Popen([*entry, sys.executable, "-Bm", *command], env=env, **pipes)
+            self.process = subprocess.Popen(
+                [*entry, sys.executable, "-Bm", *command],
+                env=env,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+            )
+        assert self.process.stdin is not None
+        assert self.process.stdout is not None
         self.process.stdout.readline()
         run(f"ip link add name port{number} type veth peer name pod{number} netns {self.process.pid}")
         run(f"ip link set dev port{number} master hub up")
         os.write(self.process.stdin.fileno(), b"\n")
 
-    def is_ready(self, prefix):
+    def is_ready(self, prefix: str) -> bool:
         assert self.process.poll() is None, self.log.read_text()
         with suppress(OSError, HTTPException):
             host = self.host.replace("10.1.0.", prefix)
@@ -109,20 +117,23 @@ class Pod:
 class Service:
     """The orchestrator and the load balancer. It repeats no request."""
 
-    def __init__(self, server):
+    def __init__(self, server: str) -> None:
         self.command, self.numbers, self.lock = SERVERS[server], count(2), threading.Lock()
-        self.pods, self.ready, self.written, self.failures = [], [], [], []
+        self.pods: list[Pod] = []
+        self.ready: list[Pod] = []
+        self.written: list[str] = []
+        self.failures: list[object] = []
         for line in "link set lo up", "link add name hub type bridge", "address add 10.1.0.1/16 dev hub":
             run(f"ip {line}")
         run("ip link set dev hub up")
         run(f"cc -shared -fPIC -o resolver.so {shutil.copy(RESOLVER, '.')} -ldl")
         Path("service.py").write_text(SERVICE)
 
-    def publish(self):
+    def publish(self) -> None:
         Path("records.new").write_text("\n".join(pod.host for pod in self.pods))
         Path("records.new").replace("records")
 
-    def start(self, number, url, secrets, prefix="10.1.0."):
+    def start(self, number: int, url: str, secrets: list[str], prefix: str = "10.1.0.") -> None:
         new = [Pod(next(self.numbers), self.command, url, secrets) for _ in range(number)]
         self.pods += new
         self.publish()
@@ -130,7 +141,7 @@ class Service:
             until(partial(pod.is_ready, prefix), f"{pod.host} to be ready")
         self.ready += new
 
-    def stop(self, pods):
+    def stop(self, pods: list[Pod]) -> None:
         with self.lock:
             self.ready = [pod for pod in self.ready if pod not in pods]
         until(lambda: not any(pod.in_flight for pod in pods), "requests to end")
@@ -143,7 +154,7 @@ class Service:
             self.pods.remove(pod)
             self.publish()
 
-    def deploy(self, url, secrets):
+    def deploy(self, url: str, secrets: list[str]) -> None:
         before = len(self.written)
         for old in list(self.pods):
             self.start(1, url, secrets)
@@ -151,23 +162,23 @@ class Service:
         assert len(self.written) > before
         assert not self.failures, self.failures[:5]
 
-    def call(self, method, key):
+    def call(self, method: str, key: str) -> tuple[int, str]:
         with self.lock:
             pod = random.choice(self.ready)
             pod.in_flight.add(key)
         try:
             return request(pod.host, WEB, method, key)
         except (OSError, HTTPException) as error:
-            return pod.host, repr(error)
+            return 0, f"{pod.host}: {error!r}"
         finally:
             pod.in_flight.discard(key)
 
     @contextmanager
-    def load(self):
+    def load(self) -> Iterator[None]:
         """Writes each key once, and reads it from another process."""
         keys, done = count(), threading.Event()
 
-        def write():
+        def write() -> None:
             while not done.wait(0.02):
                 key = f"/{next(keys)}"
                 for method in "PUT", "GET":
@@ -184,23 +195,23 @@ class Service:
             writer.join()
         assert not self.failures, self.failures[:5]
 
-    def assert_refuses(self, **credentials):
+    def assert_refuses(self, secret: str | list[str] | None = None) -> None:
         for pod in self.pods:
-            with suppress(distkv.UnauthenticatedError), distkv.connect(f"{pod.host}:7400", **credentials):
+            with suppress(distkv.UnauthenticatedError), distkv.connect(f"{pod.host}:7400", secret=secret):
                 raise AssertionError(f"{pod.host} has accepted the credentials")
 
-    def assert_stored(self, secret):
+    def assert_stored(self, secret: str) -> None:
         with distkv.connect([f"{pod.host}:7400" for pod in self.pods], secret=secret, timeout=60) as db:
             assert {key.decode() for key, _ in db.scan(prefix="/")} == set(self.written)
             assert db.get("flags/checkout") == b"on"
         print(f"{len(self.written)} keys were written and read back, and no request failed")
 
 
-def new_secret():
+def new_secret() -> str:
     return run(f"{sys.executable} -m distkv secret new")
 
 
-def deploy_and_scale_to_zero(service, url):
+def deploy_and_scale_to_zero(service: Service, url: str) -> list[str]:
     secret = new_secret()
     service.start(3, url, [secret])
     service.assert_refuses()
@@ -213,7 +224,7 @@ def deploy_and_scale_to_zero(service, url):
     return [secret]
 
 
-def adopt_and_rotate(service, url):
+def adopt_and_rotate(service: Service, url: str) -> list[str]:
     old, new, mixed = new_secret(), new_secret(), f"{url}&allow_plaintext=true"
     [file] = parse_qs(urlsplit(url).query)["secret_file"]
     service.start(3, mixed.replace(f"&secret_file={file}", ""), [])
@@ -229,7 +240,7 @@ def adopt_and_rotate(service, url):
     return [old, new]
 
 
-def list_hosts_and_secondary_addresses(service, url):
+def list_hosts_and_secondary_addresses(service: Service, url: str) -> list[str]:
     secret = new_secret()
     service.start(3, url.replace("shop-peers:7400", "host2:7400,host3:7400,host4:7400"), [secret])
     assert service.call("PUT", "/key") == (200, "/key")
@@ -239,7 +250,7 @@ def list_hosts_and_secondary_addresses(service, url):
     return [secret]
 
 
-def main(scenario, server, url):
+def main(scenario: str, server: str, url: str) -> None:
     # The test ends this process's group, but may itself be killed.
     signal.signal(signal.SIGHUP, lambda *_: os.killpg(0, signal.SIGKILL))
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGHUP)
