@@ -254,7 +254,7 @@ def test_a_cluster_moves_from_certificate_files_to_a_secret(secrets, service):
 
 
 def instance(service, n, *flags):
-    """Runs `distkv serve` with `peers`, and returns its log. All instances are on this machine, so it needs `listen`."""
+    """Runs `distkv serve` with `peers`, and returns its log. Instances on one machine need `listen`."""
     command = ["serve", f"--peers={service.name}", f"--listen={service.address(n)}", f"--data-dir=n{n}", *flags]
     with Path(f"{n}.log").open("w") as log:
         process = subprocess.Popen([sys.executable, "-m", "distkv", *command], env=service.env, stdout=log, stderr=log)
