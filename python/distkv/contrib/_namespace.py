@@ -50,7 +50,9 @@ class Namespace:
             raise TypeError(f"the key prefix must be str, not `{type(name).__name__}`")
         self.prefix = namespace_prefix(adapter, name)
         self._location = tuple(location) if isinstance(location, list) else location
-        self._settings = {name: tuple(it) if isinstance(it, list) else it for name, it in settings.items()}
+        self._settings: dict[str, Any] = {
+            name: tuple(it) if isinstance(it, list) else it for name, it in settings.items()
+        }
         # It may hold a token, so it is never a local variable: error reports show those.
         self._identity = (self._location, *sorted(self._settings.items()))
         self.started_member = self._start_member()
