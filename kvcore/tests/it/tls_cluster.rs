@@ -67,13 +67,13 @@ impl TestCa {
         std::fs::read_to_string(self.secret_file.as_ref().unwrap()).unwrap()
     }
 
-    /// Creates a TLS directory. User certificates also have the nodes' host name, which must not grant node access.
+    /// Creates a TLS directory. User certificates also have the nodes' names, which must not grant node access.
     pub fn issue(&self, name: &str, valid_seconds: i64) -> PathBuf {
         self.issue_in_unit("staff", name, valid_seconds)
     }
 
     pub fn issue_in_unit(&self, unit: &str, name: &str, valid_seconds: i64) -> PathBuf {
-        let mut params = CertificateParams::new(["127.0.0.1".into()]).unwrap();
+        let mut params = CertificateParams::new(["127.0.0.1".into(), "distkv".into()]).unwrap();
         params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
         params.distinguished_name.push(DnType::CommonName, name);
         let until =

@@ -19,7 +19,7 @@ use crate::types::{Freshness, Limits};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-const TASKS: &str = "access backups catch_up certificates check_quorum clocks compaction discovery disk_monitor disk_stall \
+const TASKS: &str = "access backups catch_up certificates check_quorum clocks compaction credentials discovery disk_monitor disk_stall \
     drain drain_requests executor failover http incarnation key_groups listener liveness log_compaction quiescence readiness \
     reclaim reconciler rejoin removal report resolver scheduler scrub settings splitter sweeper usage";
 
