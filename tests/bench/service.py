@@ -9,6 +9,7 @@ import multiprocessing
 import os
 import random
 import re
+import secrets
 import signal
 import statistics
 import tempfile
@@ -194,7 +195,12 @@ def main() -> None:
         valkey, etcd = stack.enter_context(redis_server(root)), stack.enter_context(etcd_cluster(root))
         addresses = free_addresses(2 * INSTANCES)
         listen, http = addresses[:INSTANCES], addresses[INSTANCES:]
-        settings = {"join": listen, "bootstrap_expect": 3, "ephemeral": True, "local_reads": True}
+        settings = {
+            "cluster_name": "shop",
+            "peers": listen,
+            "secret": secrets.token_hex(),
+            "archive": f"{root}/archive",
+        }
         workers: list[Remote] = []
         # The first worker of each instance hosts its node.
         for _ in range(WORKERS):
