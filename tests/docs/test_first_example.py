@@ -13,7 +13,7 @@ from processes import run, run_unchecked, spawn
 HERE = Path(__file__).resolve().parent
 README = (HERE.parents[1] / "README.md").read_text()
 EXAMPLE = re.search(r"^```python\n(.*?)^```", README, re.DOTALL | re.MULTILINE)[1]
-LAPTOP, PRODUCTION = re.findall(r"^STORE_URL='?([^\s']+)", README, re.MULTILINE)
+LAPTOP, PRODUCTION = re.findall(r"^export STORE_URL='?([^\s']+)", README, re.MULTILINE)
 NAMESPACES = ["unshare", "--map-root-user", "--net", "--mount"]
 
 
