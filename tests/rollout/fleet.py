@@ -143,6 +143,7 @@ class Fleet:
             "PYTHONDONTWRITEBYTECODE": "",  # or each pod would compile its framework again
             "PYTHONPATH": str(SERVICES),
             "JOURNAL": str(journal),
+            "POD_IP": host,  # the services name their keys and queues by it
             "LD_PRELOAD": str(self._root / "resolver.so"),
             "ROLLOUT_NAME": (settings.get("peers") or settings["join"]).partition(":")[0],
             "ROLLOUT_RECORDS": str(self._root / "records"),
