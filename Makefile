@@ -48,12 +48,16 @@ help:
 help-all: ## list all targets and their variables
 	@awk -F ':.* ###? ' '/^[a-z-]+:.* ###? / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+# Not empty if any goal needs the tools of the tests.
+NEEDS_TOOLS := $(filter-out build demo install,$(MAKECMDGOALS))
+
 setup: ### install missing Debian packages; SKIP_SETUP=1 skips this
-	@$(if $(SKIP_SETUP),:,scripts/setup.sh)
+	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 10 to 30 minutes on two cores. Later ones reuse its cache.' >&2)
+	@$(if $(SKIP_SETUP),:,scripts/setup.sh $(if $(NEEDS_TOOLS),,--build))
 
 ## --- building -----------------------------------------------------------------------------------
 
-build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.tools .venv/.wheel ## build the program, C library and Python wheel into dist/
+build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) $(if $(NEEDS_TOOLS),.venv/.tools) .venv/.wheel ## build the program, C library and Python wheel into dist/
 	@du --dereference --apparent-size -h $(BINARY) dist/lib/libdistkv.so dist/python/*.whl | awk '{ print "built: " $$2 " (" $$1 ")" }'
 
 $(BINARY): $(PROGRAM) | setup

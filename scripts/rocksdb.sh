@@ -72,7 +72,8 @@ if [ ! -f "$compiled/lib/librocksdb.a" ]; then
         -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
         -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS="$flags" \
         -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=12 >"$build.log" 2>&1 &&
-        ninja -C "$build" rocksdb >>"$build.log" 2>&1 || {
+        NINJA_STATUS='[%f of %t] ' ninja -C "$build" rocksdb 2>&1 | tee -a "$build.log" |
+        sed -un 's/^\[\([0-9]* of [0-9]*\)\].*/RocksDB: \1/p' >&2 || {
         tail -n 40 "$build.log" >&2
         printf 'RocksDB did not build; the whole log is in %s\n' "$build.log" >&2
         exit 1

@@ -2,10 +2,16 @@
 # Makes a bare Debian (or Ubuntu) machine with Rust and Python ready to build, test and demonstrate
 # distkv. Looks first and installs only what is missing: with nothing to do it takes well under a
 # second. Where there is no apt-get it says what is missing and fails. Arguments name further packages.
+# With --build as the first, it leaves out what only the tests need.
 set -euo pipefail
 
 rust_wanted=1.95
 python_wanted=3.11
+for_tests=true
+if [ "${1:-}" = --build ]; then
+    for_tests=false
+    shift
+fi
 further=("$@")
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
@@ -27,7 +33,7 @@ check_rust() {
     version=${version%% *}
     at_least "$version" "$rust_wanted" ||
         die "cargo $version is too old, $rust_wanted or newer is needed: \`rustup update stable\`"
-    if ! (cd "$here/.." && cargo fmt --version && cargo clippy --version) >/dev/null 2>&1; then
+    if $for_tests && ! (cd "$here/.." && cargo fmt --version && cargo clippy --version) >/dev/null 2>&1; then
         have rustup || die "rustfmt or clippy is missing, and there is no rustup to add them"
         say "adding rustfmt and clippy"
         (cd "$here/.." && rustup component add rustfmt clippy)
@@ -46,10 +52,19 @@ missing_packages() {
     have make || printf 'make\n'
     have clang || printf 'clang\n'
     have cmake || printf 'cmake\n'
+    have ninja || printf 'ninja-build\n'
+    have pkg-config || printf 'pkg-config\n'
+    [ -e /usr/include/lz4.h ] || printf 'liblz4-dev\n'
+    have_libclang || printf 'libclang-dev\n'
+    have_clang_headers || printf 'clang\n'
+    "$PYTHON" -c 'import venv, ensurepip' 2>/dev/null || printf 'python3-venv\n'
+    for package in "${further[@]}"; do
+        have "$package" || dpkg-query --status "$package" 2>/dev/null | grep -q 'ok installed$' || printf '%s\n' "$package"
+    done
+    $for_tests || return 0
     have clang-tidy || printf 'clang-tidy\n'
     have shellcheck || printf 'shellcheck\n'
     have protoc || printf 'protobuf-compiler\n'
-    have ninja || printf 'ninja-build\n'
     have curl || printf 'curl\n'
     have valgrind || printf 'valgrind\n'
     # Tests fill small file systems of their own. The tools of the system stand where not everyone looks.
@@ -59,18 +74,10 @@ missing_packages() {
     (PATH=$PATH:/usr/sbin:/sbin have ip) || printf 'iproute2\n'
     # Tests set the calendars of nodes wrong.
     [ -n "$(compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1')" ] || printf 'libfaketime\n'
-    have pkg-config || printf 'pkg-config\n'
     have javac || printf 'default-jdk-headless\n'
     have mvn || printf 'maven\n'
-    [ -e /usr/include/lz4.h ] || printf 'liblz4-dev\n'
     [ -e /usr/include/cjson/cJSON.h ] || printf 'libcjson-dev\n'
     [ -e /usr/include/nlohmann/json.hpp ] || printf 'nlohmann-json3-dev\n'
-    have_libclang || printf 'libclang-dev\n'
-    have_clang_headers || printf 'clang\n'
-    "$PYTHON" -c 'import venv, ensurepip' 2>/dev/null || printf 'python3-venv\n'
-    for package in "${further[@]}"; do
-        have "$package" || dpkg-query --status "$package" 2>/dev/null | grep -q 'ok installed$' || printf '%s\n' "$package"
-    done
 }
 
 # bindgen loads libclang while it runs.
