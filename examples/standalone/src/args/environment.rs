@@ -20,7 +20,7 @@ pub fn variable(setting: &str) -> String {
     format!("{PREFIX}{}", setting.to_ascii_uppercase())
 }
 
-/// Whether a node's setting has a variable. Scripts have long used `DISTKV_PEERS` for the value of `--join`.
+/// Whether a node's setting has a variable. A script may already use `DISTKV_PEERS` for the value of `--join`.
 pub fn has_variable(setting: &str) -> bool {
     setting != "peers"
 }
