@@ -123,7 +123,10 @@ class Service:
         self.ready: list[Pod] = []
         self.written: list[str] = []
         self.failures: list[object] = []
-        for line in "link set lo up", "link add name hub type bridge", "address add 10.1.0.1/16 dev hub":
+        # Without a MAC address of its own, a bridge takes one of its ports'. If that pod ends, the others send
+        # their replies to the old address until their ARP entries expire.
+        run("ip link add name hub address 02:00:00:00:00:01 type bridge")
+        for line in "link set lo up", "address add 10.1.0.1/16 dev hub":
             run(f"ip {line}")
         run("ip link set dev hub up")
         run(f"cc -shared -fPIC -o resolver.so {shutil.copy(RESOLVER, '.')} -ldl")
