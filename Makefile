@@ -140,7 +140,7 @@ kotlin: $(JAR) ## build the Kotlin and Java package
 
 HAS_KOTLIN := { command -v javac && command -v mvn; } >/dev/null
 kotlin-if-available: $(UNIFFI)
-	@if $(HAS_KOTLIN); then $(SUBMAKE) kotlin; else echo 'skipped: Kotlin needs a JDK and Maven'; fi
+	@if $(HAS_KOTLIN); then $(SUBMAKE) kotlin; else scripts/skip.sh kotlin 'needs a JDK and Maven'; fi
 
 # Unchanged files keep their modification time, so that Swift does not recompile them.
 SWIFT := dist/swift/distkv/lib/libdistkv_uniffi.so
@@ -191,7 +191,7 @@ PLATFORMS := aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-apple-d
 test-platforms: ### on x86-64, build the packages for arm64, musl and macOS, and run those for Linux: OPTIMIZE=0
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh qemu-user-static libc6-arm64-cross musl llvm)
 	@for target in $(PLATFORMS); do $(SUBMAKE) package TARGET=$$target PARTS='tarball wheel'; done
-	$(PYTEST) -o pythonpath="$$PWD/tests/compat" tests/platforms
+	$(PACKAGE_PYTEST) -o pythonpath="$$PWD/tests/compat" tests/platforms
 
 client-only: ### build the C and UniFFI libraries without RocksDB into dist/client-only: TARGET=rust-triple
 	export ROCKSDB_LIB_DIR=unused; $(ENV) cargo build --release --locked -p distkv-c -p distkv-uniffi --no-default-features \
@@ -284,40 +284,41 @@ test-injected: setup ### check that the simulation finds each injected bug
 	for bug in $(BUGS); do $(SIM) --seeds 200 --inject $$bug; done
 	$(SIM) --seeds 200 --inject WrongIdentity --quiet
 
-PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
+PYTEST := .venv/bin/python -m pytest -p scripts.pytest_skips
+PACKAGE_PYTEST := $(PYTEST) -c python/pyproject.toml --rootdir .
 test-python: build ### the Python tests
-	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
+	$(PACKAGE_PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
 
 test-compat: build $(UNIFFI) ### the part of `compat` that needs no build of a release
-	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
+	$(PACKAGE_PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
 
 compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and data of every release against this version
-	$(PYTEST) tests/compat
+	$(PACKAGE_PYTEST) tests/compat
 	@for release in $$(cat tests/compat/releases.txt); do $(SUBMAKE) upgrade FROM=$$release; done
 
 test-deploy: build ### test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
-	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
+	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" $(PYTEST) --numprocesses=3 tests/deploy
 
 # The runs mostly wait for grace periods, so more of them run at once than there are cores.
 test-rollout: JOBS ?= 4
 test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=4 at once, or RUN=celery-hook
 	scripts/older.sh 9a82615f library >/dev/null
-	.venv/bin/python -m pytest $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
+	$(PYTEST) $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
 
 test-archive: build ### take a service through scaling to zero and the loss of all disks, with its archive on a real S3 server: ROUNDS=10
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh iproute2)
-	ROUNDS=$(ROUNDS) scripts/with-s3.sh .venv/bin/python -m pytest -v -raP --numprocesses=3 --maxschedchunk=1 tests/archive
+	ROUNDS=$(ROUNDS) scripts/with-s3.sh $(PYTEST) -v -raP --numprocesses=3 --maxschedchunk=1 tests/archive
 
 test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
-	.venv/bin/python -m pytest --numprocesses=$(THREADS) tests/operations
+	$(PYTEST) --numprocesses=$(THREADS) tests/operations
 
 test-docs: build .venv/.docs-tools ### follow the tutorial and the production checklist, and build the site and check its links
-	.venv/bin/python -m pytest --numprocesses=2 --dist=loadfile tests/docs
+	$(PYTEST) --numprocesses=2 --dist=loadfile tests/docs
 
 test-browser: build ### test the status page in Chromium, and save screenshots in dist/screenshots
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh chromium fonts-dejavu-core)
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r tests/operations/requirements.txt
-	SCREENSHOTS="$$PWD/dist/screenshots" .venv/bin/python -m pytest tests/operations/test_status_page.py
+	SCREENSHOTS="$$PWD/dist/screenshots" $(PYTEST) -m browser tests/operations
 
 test-frameworks: build $(JAR) ### run the frameworks' own tests on the adapters, and services in gunicorn, uWSGI, Apache, Spring Boot and Tomcat
 	scripts/test-frameworks.sh
@@ -346,7 +347,7 @@ test-swift: $(BINARY) $(SWIFT) ### the Swift tests
 	scripts/test-swift.sh
 
 test-polyglot: build $(POLYGLOT) ### test the demo in four languages
-	$(PYTEST) examples/polyglot
+	$(PACKAGE_PYTEST) examples/polyglot
 
 $(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,bindings/rust tests/conformance/src) | setup
 	$(call cached,conformance,$(@D))
@@ -407,7 +408,7 @@ check: setup .venv/.tools .venv/.docs-tools ## check formatting, lints, generate
 	$(ENV) cargo run --quiet --locked -p xtask -- --check
 	@deny=$$(command -v .venv/bin/cargo-deny cargo-deny | head -n 1) || true; \
 	if [ -n "$$deny" ]; then $$deny --locked check --hide-inclusion-graph licenses bans sources; \
-	else echo 'check: licences not checked: there is no prebuilt cargo-deny for this machine, and building one takes long (`cargo install cargo-deny` to have it)'; fi
+	else scripts/skip.sh cargo-deny 'there is no prebuilt one for this machine; run `cargo install cargo-deny` to check the licences'; fi
 
 ## --- maintenance --------------------------------------------------------------------------------
 

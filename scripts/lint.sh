@@ -67,7 +67,7 @@ run_clang_tidy_cpp() {
 run_jar() { # GROUP ARTIFACT VERSION CLASSIFIER ARGUMENT...
     local jar=$cache/$2-$3-$4.jar
     if ! command -v mvn >/dev/null; then
-        echo "lint: skipped: $2 needs Java and Maven"
+        scripts/skip.sh kotlin "$2 needs Java and Maven"
         return
     fi
     [ -f "$jar" ] || mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
@@ -85,7 +85,7 @@ run_google_java_format() {
 
 run_swift_format() {
     if ! scripts/swift.sh swift format --version >/dev/null 2>&1; then
-        echo 'lint: skipped: there is no Swift toolchain with swift-format'
+        scripts/skip.sh swift 'there is no toolchain with swift-format'
         return
     fi
     scripts/swift.sh swift format lint --strict "$@"
@@ -93,7 +93,7 @@ run_swift_format() {
 
 run_npm() { # PACKAGE@VERSION PROGRAM ARGUMENT...
     if ! command -v npm >/dev/null; then
-        echo "lint: skipped: $2 needs Node.js and npm"
+        scripts/skip.sh npm "$2 needs Node.js and npm"
         return
     fi
     npm exec --yes --prefer-offline --no-update-notifier "--package=$1" -- "${@:2}"

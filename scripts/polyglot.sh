@@ -18,15 +18,18 @@ if command -v javac >/dev/null && command -v mvn >/dev/null; then
         -DpomFile=bindings/uniffi/kotlin/pom.xml
     mvn --batch-mode --quiet -f $source/kotlin compile
 else
+    scripts/skip.sh kotlin 'needs a JDK and Maven'
     echo 'no Java compiler, or no Maven' >$room/Kotlin.missing
 fi
 
 code=0
 reason=$(scripts/swift.sh) || code=$?
 if [ "$code" -eq 77 ]; then
-    tail -n 1 <<<"$reason" >$room/Swift.missing
+    echo "${reason##*skipped: swift: }" >$room/Swift.missing
+elif [ "$code" -ne 0 ]; then
+    echo "$reason" >&2
+    exit "$code"
 else
-    [ "$code" -eq 0 ]
     make --no-print-directory swift
     scripts/swift.sh swift build --package-path $source/swift --scratch-path $room/swift
 fi

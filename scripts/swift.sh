@@ -3,7 +3,7 @@
 # has Swift 6; otherwise a Debian 13 of its own in the user's cache, made once (about 3 minutes, 2.7 GB), in
 # which this clone and /tmp stand at their own paths. With no command it only sees to it that there is one.
 #
-# Where none can be had its last line says why, and it ends with 77: that counts as skipped, never as passed.
+# Where none can be had its last line says why, and it ends with 77, which means skipped, or with 1 if skip.sh forbids that.
 set -euo pipefail
 
 suite=trixie
@@ -14,7 +14,7 @@ repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 say() { printf 'swift: %s\n' "$*" >&2; }
 lacking() {
-    printf 'no Swift toolchain: %s\n' "$*"
+    "$repo/scripts/skip.sh" swift "$*" || exit
     exit 77
 }
 

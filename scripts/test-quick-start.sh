@@ -52,7 +52,7 @@ fi
 run_until_sigterm laptop ./data
 
 if [ ! -x "$distkv" ]; then
-    echo 'test-quick-start: SKIPPED the service, which needs dist/bin/distkv'
+    "${distkv%/dist/*}/scripts/skip.sh" distkv 'the service needs dist/bin/distkv'
     exit 0
 fi
 (umask 077 && "$distkv" secret new >shop.secret)

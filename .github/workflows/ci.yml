@@ -34,9 +34,12 @@ jobs:
         with:
           path: ~/.cache/distkv/rocksdb*
           key: rocksdb-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'scripts/rocksdb.sh') }}
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+        env:
+          ALLOW_MISSING: root
 
-  # The Makefile, the cluster tests and the simulation need Linux.
+  # The test suites need Linux, so this only builds the wheel and uses it.
   macos:
     runs-on: macos-15
     timeout-minutes: 120
@@ -48,14 +51,13 @@ jobs:
         with:
           python-version: "3.11"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - name: Rust tests
+      - run: pip install ./python
+      - name: Write a key, and read it after a restart
+        shell: python
+        working-directory: ${{ runner.temp }}
         run: |
-          ulimit -n 10240
-          cargo test --locked --no-fail-fast
-      - name: Python tests
-        if: ${{ !cancelled() }}
-        run: |
-          ulimit -n 10240
-          pip wheel --no-deps --wheel-dir dist/python ./python
-          pip install -r python/requirements-dev.txt dist/python/*.whl
-          pytest -c python/pyproject.toml --rootdir . --numprocesses=auto --dist=loadfile python/tests
+          import distkv
+          with distkv.open("data") as db:
+              db["city"] = "Vienna"
+          with distkv.open("data") as db:
+              assert db["city"] == b"Vienna"

@@ -16,7 +16,7 @@ MISSING = polyglot.missing()
 @pytest.mark.parametrize("language", polyglot.WORKERS)
 def test_a_worker_completes_and_counts_only_jobs_that_it_still_holds(language: str, tmp_path: Path) -> None:
     if language in MISSING:
-        pytest.skip(f"no {language}: {MISSING[language]}")
+        pytest.skip(f"{language.lower()}: {MISSING[language]}")
     secret_file = polyglot.new_secret_file(tmp_path)
     with Members(tmp_path) as members:
         worker = members.start(language, polyglot.worker(language, secret_file))
@@ -46,7 +46,7 @@ def test_all_together_do_each_job_once() -> None:
     for language in polyglot.WORKERS.keys() - MISSING.keys():
         assert f"by {language} " in told.stdout
     if MISSING:
-        pytest.skip(f"the others did, but these were missing: {MISSING}")
+        pytest.skip(f"{min(MISSING).lower()}: the others did, but these were missing: {MISSING}")
     assert "killed" in told.stdout
 
 

@@ -102,7 +102,7 @@ READ_AS_USER = """
         print(error.kind)
 """
 NOBODY = "65534"
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user id")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="root: only root can change its user id")
 
 
 def test_open_serves_the_same_os_user(run: Run, opened: distkv.Client) -> None:

@@ -18,7 +18,7 @@ def test_a_node_in_memory_takes_a_quarter_of_the_limit(limit, fits):
     script = f'mount -t tmpfs none /sys/fs/cgroup && echo {limit} > /sys/fs/cgroup/memory.max && exec "$@"'
     private = ["unshare", "--mount", "--map-root-user", "sh", "-c", script, "sh"]
     if subprocess.run([*private, "grep", "-q", "^0::", "/proc/self/cgroup"], check=False, timeout=60).returncode:
-        pytest.skip("needs mount namespaces and cgroup v2")
+        pytest.skip("namespaces: needs mount namespaces and cgroup v2")
     command = [*private, sys.executable, "-c", FILL]
     ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=90)
     assert (ran.returncode == 0) == fits, ran.stderr

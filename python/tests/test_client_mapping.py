@@ -120,7 +120,7 @@ def test_concurrent_calls_are_atomic(store):
 
 
 def test_the_mapping_tests_of_cpython(store):
-    mapping_tests = pytest.importorskip("test.mapping_tests")
+    mapping_tests = pytest.importorskip("test.mapping_tests", reason="cpython-tests: this Python lacks them")
 
     # As for os.environ, there is one object, which each test empties.
     class Protocol(mapping_tests.BasicTestMappingProtocol):

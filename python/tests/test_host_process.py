@@ -36,7 +36,7 @@ print(db.increment("visits"), flush=True)
 def home():
     """A directory of the service's user."""
     if os.geteuid() != 0:
-        pytest.skip("only root can change its user id")
+        pytest.skip("root: only root can change its user id")
     with tempfile.TemporaryDirectory() as path:
         os.chown(path, NOBODY, NOBODY)
         yield Path(path)
@@ -102,7 +102,7 @@ ctypes.PyDLL(None).exit(0)
 
 
 def test_a_second_interpreter_is_refused_and_leaves_the_first_alone(tmp_path):
-    pytest.importorskip("_testcapi")
+    pytest.importorskip("_testcapi", reason="cpython-tests: this Python lacks its test modules")
     program = """
 import _testcapi, sys, distkv
 db = distkv.open(sys.argv[1])

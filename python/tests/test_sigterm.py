@@ -128,7 +128,7 @@ end()""")
 def test_the_first_process_of_a_container_drains_and_exits(launch, peer):
     unshare = ["unshare", "--pid", "--kill-child"]
     if sys.platform != "linux" or subprocess.run([*unshare, "true"], check=False).returncode:
-        pytest.skip("cannot create a PID namespace")
+        pytest.skip("root: cannot create a PID namespace")
     process = launch(
         "start_on_a_thread(); ready(); input(); os.system('kill 1' * (os.getpid() == 1)); serve()", unshare
     )

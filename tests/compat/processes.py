@@ -60,4 +60,4 @@ def require(*programs: str) -> None:
     """Skips the test unless the programs are installed."""
     for program in programs:
         if shutil.which(program) is None:
-            pytest.skip(f"{program} is not installed")
+            pytest.skip(f"{program}: not installed")

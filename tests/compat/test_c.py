@@ -84,7 +84,7 @@ def test_conformance_runner_passes(release: Release, language: str, tmp_path: Pa
     require("pkg-config")
     flags = run_unchecked("pkg-config", "--cflags", "--libs", package)
     if flags.returncode != 0:
-        pytest.skip(f"{package} is not installed")
+        pytest.skip(f"{package}: not installed")
     runner = compile_native(release, sorted(release.source.glob(pattern)), *flags.stdout.split())
     check_conformance(release, tmp_path, runner, env=loader_environment(NEW_LIBRARY, tmp_path))
     assert loaded_libraries(tmp_path) == {NEW_LIBRARY}

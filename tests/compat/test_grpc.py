@@ -119,7 +119,7 @@ def test_promised_fields_are_kept(release: Release) -> None:
 def test_public_routes_respond(release: Release, tmp_path: Path) -> None:
     require("curl")
     if "HTTP2" not in run("curl", "--version"):
-        pytest.skip("curl has no HTTP/2 support")
+        pytest.skip("curl: it has no HTTP/2 support")
     promised = re.findall(r"^rpc ([\w.]+)\.(\w+)\(", (release.source / "proto/promised.txt").read_text(), re.MULTILINE)
     assert promised
     assert {"/".join(route) for route in promised} <= {route for route, _, _ in CALLS}, "add the route to CALLS"

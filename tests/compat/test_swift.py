@@ -30,8 +30,8 @@ def programs(release: Release) -> Path:
     """Builds incrementally under dist/, because the Swift chroot sees only this clone and /tmp."""
     probe = run_unchecked(SWIFT, timeout=BUILD_TIMEOUT)
     if probe.returncode == NO_TOOLCHAIN:
-        pytest.skip(probe.stdout.strip())
-    assert probe.returncode == 0, probe.stderr
+        pytest.skip(probe.stdout.splitlines()[-1].removeprefix("skipped: "))
+    assert probe.returncode == 0, probe.stdout + probe.stderr
     assert (DIST / "swift/distkv").exists(), "run `make swift` first"
 
     files = {f"Sources/first/{name}": code for name, code in documented_files(release, "swift").items()}

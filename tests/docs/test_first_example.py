@@ -52,7 +52,7 @@ def test_the_manual_has_the_same_example():
 )
 def test_its_instances_are_a_cluster(scenario, server, tmp_path):
     if run_unchecked(*NAMESPACES, "ip", "link", "add", "name", "hub", "type", "bridge").returncode:
-        pytest.skip("this user cannot create a network in a namespace")
+        pytest.skip("namespaces: this user cannot create a network in a namespace")
     url = re.sub(r"s3://[^&]*", str(tmp_path / "archive"), PRODUCTION)
     # A file, because the pods would keep a pipe open.
     with (

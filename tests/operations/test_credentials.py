@@ -93,7 +93,7 @@ def test_a_bad_crl_leaves_the_previous_one_in_force(site, tmp_path):
 
 def test_a_san_is_an_identity_only_by_the_mapping(site, tmp_path):
     if shutil.which("openssl") is None:
-        pytest.skip("openssl is not installed")
+        pytest.skip("openssl: not installed")
     [node] = site.start(1).nodes
     site.add_user("shop")
     tls, san = tmp_path / "spiffe", "URI:spiffe://example.org/shop"

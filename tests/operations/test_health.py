@@ -26,7 +26,7 @@ def test_the_last_backup_is_recorded_once_it_is_complete(site, tmp_path):
 def test_clock_skew_is_a_warning(site):
     library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
     if library is None:
-        pytest.skip("libfaketime is not installed")
+        pytest.skip("libfaketime: not installed")
     site.start(1)
     assert site.json("health")["clock_skew_ms"] == 0
     site.add_node(env={"LD_PRELOAD": str(library), "FAKETIME": "+100", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})

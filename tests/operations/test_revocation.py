@@ -130,7 +130,7 @@ issuingDistributionPoint = critical,indirectCRL:TRUE
 """
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl: not installed")
 def test_lists_from_openssl_are_enforced_or_rejected(site, tmp_path):
     [node] = site.start(1).nodes
     config, sub, tls = tmp_path / "openssl.cnf", tmp_path / "sub", tmp_path / "client"

@@ -30,8 +30,6 @@ def test_the_data_has_no_keys_values_or_users(site):
 
 @pytest.fixture
 def page():
-    if "SCREENSHOTS" not in os.environ:
-        pytest.skip("needs a browser: make test-browser")
     from playwright.sync_api import sync_playwright
 
     problems = []
@@ -56,6 +54,7 @@ def screenshot(page, name):
     page.screenshot(path=Path(os.environ["SCREENSHOTS"], f"{name}.png"), full_page=True)
 
 
+@pytest.mark.browser
 def test_three_nodes_that_fail_one_by_one(site, page, tmp_path):
     for zone in "abc":
         site.add_node(f"--zone=eu-west-{zone}")
@@ -97,6 +96,7 @@ def test_three_nodes_that_fail_one_by_one(site, page, tmp_path):
     shows(page, "#offline", "out of date")
 
 
+@pytest.mark.browser
 def test_twelve_nodes_and_a_split(site, page):
     for index in range(12):
         site.add_node(f"--zone=zone-{index % 3}")
@@ -113,6 +113,7 @@ def test_twelve_nodes_and_a_split(site, page):
     screenshot(page, "twelve-nodes")
 
 
+@pytest.mark.browser
 def test_markup_in_a_zone_name_stays_text(site, page):
     node = site.add_node(f"--zone={MARKUP}")
     page.goto(f"http://{node.http}/")

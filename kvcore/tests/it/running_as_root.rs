@@ -31,7 +31,8 @@ struct Machine {
 impl Machine {
     fn new() -> Option<Machine> {
         if !geteuid().is_root() {
-            eprintln!("skipped: needs root");
+            let mut skip = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/skip.sh"));
+            assert!(skip.args(["root", "the test changes users"]).status().unwrap().success());
             return None;
         }
         let top = tempfile::tempdir().unwrap();

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tempfile::tempdir;
@@ -14,7 +15,7 @@ use crate::engine::testing::{TIMEOUT, put};
 /// `exec "$@"`. Returns whether the script got that far.
 fn run_in_subprocess(test: &str, script: &str, dir: &Path) -> bool {
     let name = format!("engine::rocks::bad_disk_test::{test}");
-    let output = std::process::Command::new("sh")
+    let output = Command::new("sh")
         .args(["-c", script, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", &name, "--ignored", "--nocapture"])
@@ -76,7 +77,8 @@ fn on_a_small_disk(test: &str, mib: usize) {
         mount -t tmpfs -o size={mib}m small "$DISTKV_TEST_DIRECTORY" && exec "$@"' sh "$@""#
     );
     if !run_in_subprocess(test, &script, root.path()) {
-        println!("not tested: mounting is not permitted");
+        let mut skip = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/skip.sh"));
+        assert!(skip.args(["namespaces", "mounting is not permitted"]).status().unwrap().success());
     }
 }
 

@@ -29,21 +29,23 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Creates `dir` and mounts a file system on it, ext4 if possible.
+    /// Creates `dir` and mounts a file system on it, ext4 if possible. Returns `None` if this machine cannot mount one.
     ///
-    /// # Errors
-    /// If mounting is not possible on this machine.
-    pub fn mount(dir: &Path, mib: u64) -> Result<Volume, String> {
-        fs::create_dir(dir).map_err(|error| error.to_string())?;
+    /// # Panics
+    /// If the test may not be skipped for that reason.
+    pub fn mount_or_skip(dir: &Path, mib: u64) -> Option<Volume> {
+        fs::create_dir(dir).unwrap();
         let methods = [("--mount", EXT4), ("--mount", TMPFS), ("--map-root-user", TMPFS)];
         let mut reasons = Vec::new();
         for (namespace, script) in methods {
             match spawn_holder(namespace, script, dir, mib) {
-                Ok(volume) => return Ok(volume),
+                Ok(volume) => return Some(volume),
                 Err(reason) => reasons.push(reason),
             }
         }
-        Err(reasons.join("; "))
+        let mut skip = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/skip.sh"));
+        assert!(skip.args(["namespaces", &reasons.join("; ")]).status().unwrap().success());
+        None
     }
 
     /// The root directory.
@@ -129,10 +131,7 @@ mod tests {
     fn a_volume_is_filled_to_the_last_byte_and_leaves_nothing_behind() {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("small");
-        let volume = match Volume::mount(&dir, 16) {
-            Ok(volume) => volume,
-            Err(reason) => return writeln!(std::io::stderr(), "skipped: {reason}").unwrap(),
-        };
+        let Some(volume) = Volume::mount_or_skip(&dir, 16) else { return };
         let filled = volume.fill();
         assert!((1 << 20..=16 << 20).contains(&filled), "{filled} bytes");
         let more = volume.path().join("more");

@@ -1,7 +1,6 @@
 //! A full disk fails only writes, with a clear error. They resume once space is freed.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::time::{Duration, Instant};
 
 use cluster::{
@@ -28,15 +27,7 @@ fn volume(env: &TestEnv, name: &str) -> Option<Volume> {
 
 /// Like [`volume`], with a custom size.
 pub fn volume_of(env: &TestEnv, name: &str, mib: u64) -> Option<Volume> {
-    match Volume::mount(&env.path().join(name), mib) {
-        Ok(volume) => Some(volume),
-        Err(reason) => {
-            // Bypasses the test harness's output capture.
-            let mut stderr = std::io::stderr();
-            writeln!(stderr, "skipped: no file system can be mounted here: {reason}").unwrap();
-            None
-        }
-    }
+    Volume::mount_or_skip(&env.path().join(name), mib)
 }
 
 /// Writes values large enough to exhaust the preallocated space.

@@ -248,7 +248,7 @@ fn print(cases: &BTreeSet<(String, String)>, reports: &[(String, Report)]) {
     println!();
     for (language, report) in reports {
         if let Some(reason) = &report.skip_reason {
-            println!("{language}: skipped: {reason}");
+            println!("{language}: {reason}");
             continue;
         }
         report.messages.iter().for_each(|message| println!("{language}: {message}"));
