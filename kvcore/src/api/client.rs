@@ -404,14 +404,18 @@ impl Client {
     }
 
     /// Runs `work` until the client is closed. Owns a handle, so dropping all others does not cancel the call.
-    async fn unless_closed<T>(self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut closed = self.0.closed.subscribe();
+    /// With a boxed future, it and its task are compiled once for each type of result, not for each call.
+    async fn unless_closed<T>(self, work: BoxFuture<'static, Result<T>>) -> Result<T> {
         tokio::select! {
             result = work => result,
-            _ = closed.wait_for(|closed| *closed) => {
-                Err(Error::new(Kind::Cancelled, "the client was closed with the call in flight"))
-            }
+            error = self.closed() => Err(error),
         }
+    }
+
+    /// Waits until the client is closed, and returns the error for the calls in flight.
+    async fn closed(&self) -> Error {
+        drop(self.0.closed.subscribe().wait_for(|closed| *closed).await);
+        Error::new(Kind::Cancelled, "the client was closed with the call in flight")
     }
 }
 
