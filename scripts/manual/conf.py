@@ -7,7 +7,7 @@ _root = Path(__file__).resolve().parents[2]
 
 project = "distkv"
 release = tomllib.loads((_root / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-extensions = ["myst_parser", "python_reference"]
+extensions = ["myst_parser", "python_reference", "sidebar"]
 default_role = "code"
 highlight_language = "text"
 smartquotes = False
