@@ -16,7 +16,7 @@ VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 SONAME := libdistkv.so.0
 SHARED := libdistkv.so.$(VERSION)
 
-# Sets the target directory and the RocksDB paths. The first use builds RocksDB (6 minutes).
+# Sets the target directory and the RocksDB paths. The first use builds RocksDB.
 ENV := . scripts/env.sh;
 
 # The same for release builds, which use the PGO profile if `make pgo` has recorded one.
@@ -52,7 +52,7 @@ help-all: ## list all targets and their variables
 NEEDS_TOOLS := $(filter-out build demo install,$(MAKECMDGOALS))
 
 setup: ### install missing Debian packages; SKIP_SETUP=1 skips this
-	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 10 to 30 minutes on two cores. Later ones reuse its cache.' >&2)
+	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 7 to 25 minutes on two cores. Later ones reuse its cache.' >&2)
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh $(if $(NEEDS_TOOLS),,--build))
 
 ## --- building -----------------------------------------------------------------------------------
@@ -238,7 +238,8 @@ AT_ONCE = $(SUBMAKE) PARALLEL=1 --jobs --output-sync=target
 CONFORMANCE := dist/conformance/table
 test: setup ## run the tests that every change must pass
 	@$(AT_ONCE) test-sim compile-tests build kotlin-if-available compile-swift-tests $(CONFORMANCE)
-	@$(SUBMAKE) test-rust test-python test-operations test-docs
+	@$(SUBMAKE) test-rust test-python .venv/.docs-tools
+	@$(AT_ONCE) test-operations test-docs
 	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 

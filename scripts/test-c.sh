@@ -57,7 +57,7 @@ compile() { # SOURCE PROGRAM [OPTION...]
     fi
     read -r -a flags < <(pkg-config --cflags --libs distkv)
     "${clang[@]}" "${warnings[@]}" -fsyntax-only "$1" "${flags[@]:0:1}" &&
-        "${gcc[@]}" -g "${warnings[@]}" "$1" -o "$2" "${@:3}" \
+        "${gcc[@]}" -g1 "${warnings[@]}" "$1" -o "$2" "${@:3}" \
             -Wl,--as-needed "${flags[@]}" -lpthread -ldl "-Wl,-rpath,$dist/lib"
 }
 compile_static() {
