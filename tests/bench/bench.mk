@@ -16,26 +16,27 @@ bench: ## run a benchmark: NAME=list lists them
 bench-list:
 	@awk -F ':.* ### ' '/^bench-[a-z-]+:.* ### / { printf "  %-14s %s\n", substr($$1, 7), $$2 }' tests/bench/bench.mk
 
-STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2 --runs 3
-STEP_table := --table --seconds 2 --warm-up 0.5 --runs 3
-STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-up 0.5 --from-rate 2000
-STEP_failover := --kills 10
-STEP_growth := --growth --growth-sizes 4 --seconds 2
-bench-etcd: STEPS ?= headline table curves failover growth
-bench-etcd: $(BINARY) .venv/.plots ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH) and write docs/benchmarks.md (32 minutes); STEPS=name repeats one step
-	@$(foreach step,$(STEPS),$(COMPARE) --publish $(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
+STEP_service = $(ON_DISK) .venv/bin/python tests/bench/service.py
+STEP_table = $(COMPARE) --publish --table --seconds 2 --warm-up 0.5 --runs 3
+STEP_headline = $(COMPARE) --publish --headline --keys 1000000 --seconds 45 --warm-up 2 --runs 3
+STEP_failover = $(COMPARE) --publish --kills 10
+STEP_django = $(ON_DISK) .venv/bin/python tests/bench/django_caches.py
+STEP_celery = $(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py
+STEP_sqlite = $(ON_DISK) .venv/bin/python tests/bench/versus_sqlite.py
+bench-etcd: STEPS ?= table service headline failover django celery sqlite
+bench-etcd: build .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/benchmarks.md (30 minutes); STEPS=name repeats one step
+	@command -v valkey-server >/dev/null || { echo 'the published results need valkey-server in the PATH' >&2; exit 1; }
+	@$(foreach step,$(STEPS),$(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
 	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
 
 bench-quick: $(BINARY) ### a short comparison that publishes nothing (3 minutes); the last line has the main ratios
 	@$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256
 
-bench-auto: $(BINARY) ### compare `--partitions auto`, the default and etcd (ETCD_BIN or PATH), and check that auto splits (20 minutes)
-	$(COMPARE) --systems distkv,etcd,auto --loads puts,gets,scans,commits --in-flight 1,256 --clients 64 \
-		--seconds 2 --warm-up 0.5 --runs 3 --json dist/bench/auto.json
+bench-auto: $(BINARY) ### check that `--partitions auto` splits under load, and as nodes join (5 minutes)
 	$(BENCH) saturation
 	$(BENCH) scale-out -- --auto --nodes 12
 
-.venv/.plots: tests/bench/requirements.txt .venv/.tools
+.venv/.bench-tools: tests/bench/requirements.txt .venv/.tools
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	@touch $@
 
@@ -77,30 +78,8 @@ bench-security: $(BINARY) ### measure the cost of TLS, access control and metric
 bench-isolation: $(BINARY) ### measure a light user beside each kind of misbehaving caller (3 minutes)
 	$(BENCH) isolation
 
-bench-transactions: $(BINARY) ### compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
-	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
-
 bench-counter: build ### run transactions on one counter from 64 clients, of which none may fail (15 seconds)
 	$(ON_DISK) .venv/bin/python tests/bench/counter.py
-
-bench-groups: $(BINARY) ### compare transactions and scans within a key group with etcd's (ETCD_BIN or PATH; 4 minutes)
-	$(COMPARE) --loads group-commits,group-transfers --in-flight 1,256 --seconds 3 --warm-up 0.5 --rounds 2
-	$(COMPARE) --loads group-scans --in-flight 1 --clients 64 --seconds 3 --warm-up 0.5 --rounds 2
-
-NETWORK := --loads puts,gets --in-flight 32 --runs 3 --keys 10000 --seconds 2 --warm-up 0.5
-bench-network: $(BINARY) ### compare with etcd at round-trip times of 1 and 20 ms, and with one distant node (ETCD_BIN or PATH; 4 minutes)
-	$(COMPARE) $(NETWORK) --rtt-ms 1
-	$(COMPARE) $(NETWORK) --rtt-ms 20
-	$(COMPARE) $(NETWORK) --rtt-ms 1 --distant-rtt-ms 20 --systems distkv,etcd,auto
-
-bench-limits: $(BINARY) ### measure gRPC, replication and RocksDB alone, as limits for `make bench` (7 minutes, 4 GiB of disk)
-	$(COMPARE) --rounds 3 --limits grpc,replication
-	$(COMPARE) --rounds 3 --limits rocks-puts --keys 1000000 --seconds 45
-	$(COMPARE) --rounds 3 --limits rocks-gets --keys 10000000 --warm-up 35
-
-bench-large: SYSTEMS ?= distkv,etcd
-bench-large: $(BINARY) ### compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 20 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
-	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
 
 bench-queues: $(BINARY) ### check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done
 	$(ON_DISK) $(BENCH) queues
@@ -130,7 +109,7 @@ bench-regression: $(BINARY) .venv/.wheel ### compare the instructions and rates 
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build)); exit $$status
 
 bench-sqlite: build ### compare synced puts from one Python thread with SQLite's (30 seconds)
-	$(ON_DISK) .venv/bin/python tests/bench/versus_sqlite.py
+	$(STEP_sqlite)
 
 bench-local: build ### measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
 	.venv/bin/python tests/bench/local_store.py
@@ -141,15 +120,15 @@ bench-memory: build ### measure how much a process grows with an embedded node, 
 bench-local-reads: $(BINARY) ### compare three embedded nodes with and without local_reads, and etcd (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --local-reads --keys 10000 --seconds 2 --warm-up 0.5 --runs 3
 
-bench-service: build .venv/.plots ### run the README's configuration as six instances of four workers, beside etcd (ETCD_BIN or PATH) and Valkey (4 minutes)
-	$(ON_DISK) .venv/bin/python tests/bench/service.py
+bench-service: build .venv/.bench-tools ### run the README's configuration as six instances of four workers, beside etcd (ETCD_BIN or PATH) and Valkey (4 minutes)
+	$(STEP_service)
 
 bench-django: build ### compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 2 minutes)
-	$(ON_DISK) .venv/bin/python tests/bench/django_caches.py
+	$(STEP_django)
 	$(ON_DISK) .venv/bin/python tests/bench/django_counter.py
 
-bench-celery: build ### compare Celery on distkv and on Valkey (valkey-server or redis-server on PATH; 5 minutes)
-	$(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py
+bench-celery: build ### compare Celery on distkv and on Valkey (valkey-server or redis-server on PATH; 2 minutes)
+	$(STEP_celery)
 
 bench-du: build ### measure the time and accuracy of `distkv du` on 10 million keys (3 minutes, 2 GiB of disk)
 	$(ON_DISK) .venv/bin/python tests/bench/du.py

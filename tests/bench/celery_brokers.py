@@ -17,7 +17,7 @@ from pathlib import Path
 import celery
 import distkv.contrib.celery  # noqa: F401 (registers the scheme)
 from redis_server import redis_server
-from targets import report_target
+from targets import Rates, report_target, save_rates
 
 TASKS = 500
 WAIT_SECONDS = 120
@@ -64,8 +64,10 @@ def main() -> None:
     """Prints the median rates. Fails only on a wrong result."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--processes", type=int, default=4)
-    parser.add_argument("--turns", type=int, default=7, help="turns of each broker and load, after one for warm-up")
+    parser.add_argument("--turns", type=int, default=3, help="turns of each broker and load, after one for warm-up")
+    parser.add_argument("--json", type=Path, help="file to write the rates to")
     args = parser.parse_args()
+    rows: Rates = {}
     print("Celery", celery.__version__)
     with (
         tempfile.TemporaryDirectory() as directory,
@@ -82,6 +84,8 @@ def main() -> None:
                 f"ratio {ours / theirs:.2f} (turns: {min(ratios):.2f} to {max(ratios):.2f}; target: 1)",
                 met=ours >= theirs,
             )
+            rows[f"Celery tasks, {in_flight} in flight"] = {"distkv": ours, "Valkey": theirs}
+    save_rates(args.json, rows)
 
 
 if __name__ == "__main__":

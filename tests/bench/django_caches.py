@@ -22,9 +22,10 @@ from django.conf import settings
 from django.core.cache import caches
 from django.core.management import call_command
 from redis_server import redis_server
-from targets import report_target
+from targets import Rates, report_target, save_rates
 
 BACKENDS = ("distkv", "sqlite", "redis")
+TITLES = ("distkv", "SQLite", "Valkey")
 KEYS = 10_000
 TURN_SECONDS = 0.5
 # The host's local gets dominate the sum.
@@ -69,7 +70,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--turns", type=int, default=11, help="turns of each backend and load, after two for warm-up")
+    parser.add_argument("--json", type=Path, help="file to write the rates to")
     args = parser.parse_args()
+    rows: Rates = {}
     print(f"SQLite {sqlite3.sqlite_version}, Django {django.__version__}, redis-py {redis.__version__}")
     with (
         tempfile.TemporaryDirectory() as directory,
@@ -93,6 +96,8 @@ def main() -> None:
                     ratio = medians[0] / median
                     print(f"{load} {workers:13} {backend:6} {median:8,.0f}/s  distkv is {ratio:.2f} times as fast")
                 report_target(f"{load}, {workers}: distkv is the fastest", met=medians[0] >= max(medians))
+                rows[f"Django `cache.{load}`, {workers}"] = dict(zip(TITLES, medians, strict=True))
+    save_rates(args.json, rows)
 
 
 if __name__ == "__main__":

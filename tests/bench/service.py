@@ -18,6 +18,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from multiprocessing.connection import Connection
+from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
@@ -25,13 +26,13 @@ import distkv
 import redis
 from etcd_cluster import Etcd, etcd_cluster, free_addresses
 from redis_server import redis_server
-from targets import report_target
+from targets import Rates, report_target, save_rates
 
 INSTANCES, WORKERS = 6, 4
 KEYS = [f"flags/{n}".encode() for n in range(1000)]
 WEIGHTS = list(itertools.accumulate(1 / (1 + rank) ** 0.99 for rank in range(len(KEYS))))
 VALUE = bytes(256)
-SYSTEMS = ("distkv", "etcd", "valkey")
+SYSTEMS = ("distkv", "Valkey", "etcd")
 # The share of writes, and the target as a multiple of Valkey's rate.
 LOADS = {0: 20, 0.001: None, 0.01: 3}
 WARM_UP = 3
@@ -48,7 +49,7 @@ class Worker:
         self.calls: dict[str, tuple[Callable[[bytes], object], Callable[[bytes, bytes], object]]] = {
             "distkv": (partial(self.db.get, consistency="lease"), self.db.put),
             "etcd": (member.get, member.put),
-            "valkey": (server.get, server.set),
+            "Valkey": (server.get, server.set),
         }
 
     def fill(self) -> None:
@@ -138,8 +139,9 @@ def read_counts(http: list[str]) -> tuple[float, float]:
     return total("reads_without_message"), total("cached_reads|local_reads|local_read_fallbacks")
 
 
-def compare(workers: list[Remote], http: list[str], seconds: float, runs: int) -> None:
-    """Prints the rates of each load."""
+def compare(workers: list[Remote], http: list[str], seconds: float, runs: int) -> Rates:
+    """Prints and returns the rates of each load."""
+    rows: Rates = {}
     for writes, target in LOADS.items():
         rates: dict[str, list[list[float]]] = {system: [] for system in SYSTEMS}
         shares = []
@@ -156,12 +158,15 @@ def compare(workers: list[Remote], http: list[str], seconds: float, runs: int) -
                 time.sleep(IDLE)
         totals = {system: statistics.median(map(sum, rates[system])) for system in SYSTEMS}
         print(f"{writes:.1%} writes: {statistics.median(shares):.1%} of distkv's reads sent no message")
+        medians = {system: statistics.median(map(statistics.median, rates[system])) for system in SYSTEMS}
         for system in SYSTEMS:
-            median = statistics.median(map(statistics.median, rates[system]))
-            print(f"  {system:7} {totals[system]:10,.0f} calls/s, median worker {median:8,.0f}")
+            print(f"  {system:7} {totals[system]:10,.0f} calls/s, median worker {medians[system]:8,.0f}")
+        title = f"{100 * writes:g}% writes" if writes else "Reads only"
+        rows |= {f"{title}, all workers": totals, f"{title}, median worker": medians}
         if target:
-            ratio = totals["distkv"] / totals["valkey"]
+            ratio = totals["distkv"] / totals["Valkey"]
             report_target(f"{ratio:.1f} x Valkey; target {target}", met=ratio >= target)
+    return rows
 
 
 def measure_writes(workers: list[Remote], seconds: float, runs: int) -> None:
@@ -189,6 +194,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=4)
     parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--json", type=Path, help="file to write the rates to")
     args = parser.parse_args()
     with ExitStack() as stack:
         root = stack.enter_context(tempfile.TemporaryDirectory())
@@ -215,7 +221,7 @@ def main() -> None:
                 raise TimeoutError("the cluster did not become healthy")
             time.sleep(0.5)
         call(workers[:1], "fill")()
-        compare(workers, http, args.seconds, args.runs)
+        save_rates(args.json, compare(workers, http, args.seconds, args.runs))
         measure_writes(workers, args.seconds, args.runs)
 
 

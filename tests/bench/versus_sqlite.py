@@ -15,7 +15,7 @@ from contextlib import closing
 from pathlib import Path
 
 import distkv
-from targets import report_target
+from targets import report_target, save_rates
 
 TURN_SECONDS = 0.25
 TARGET = 0.8
@@ -34,7 +34,8 @@ def main() -> None:
     """Prints both rates and their ratio."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=40, help="turns of each system")
-    turns = parser.parse_args().turns
+    parser.add_argument("--json", type=Path, help="file to write the rates to")
+    args = parser.parse_args()
     with (
         tempfile.TemporaryDirectory() as directory,
         distkv.open(Path(directory, "distkv")) as store,
@@ -47,11 +48,12 @@ def main() -> None:
         def insert(key: bytes, value: bytes) -> None:
             database.execute("INSERT OR REPLACE INTO kv VALUES (?, ?)", (key, value))
 
-        rates = [(rate(store.put), rate(insert)) for _ in range(turns)]
+        rates = [(rate(store.put), rate(insert)) for _ in range(args.turns)]
     ours, theirs = (statistics.mean(each) for each in zip(*rates, strict=True))
     ratio = ours / theirs
     print(f"distkv {ours:.0f}/s, SQLite {sqlite3.sqlite_version} {theirs:.0f}/s")
     report_target(f"ratio {ratio:.2f}, at least {TARGET}", met=ratio >= TARGET)
+    save_rates(args.json, {"Puts from one thread": {"distkv": ours, "SQLite": theirs}})
 
 
 if __name__ == "__main__":

@@ -62,14 +62,13 @@ impl Measurement {
 
     fn json(&self) -> Value {
         let [servers_us, client_us, disk_bytes] = self.cost_per_call();
-        let (clients, in_flight, offered) = match self.mode {
-            LoadMode::InFlight(callers) => (1, Some(callers), None),
-            LoadMode::Clients(clients) => (clients, Some(clients), None),
-            LoadMode::Rate(rate) => (1, None, Some(rate)),
+        let (clients, in_flight) = match self.mode {
+            LoadMode::InFlight(callers) => (1, callers),
+            LoadMode::Clients(clients) => (clients, clients),
         };
         json!({
             "system": self.system.name(), "load": self.workload.name,
-            "clients": clients, "in_flight": in_flight, "offered_per_second": offered,
+            "clients": clients, "in_flight": in_flight,
             "per_second": self.rate(), "rounds_per_second": self.rates,
             "p50_ms": self.ms(0.5), "p99_ms": self.ms(0.99), "p999_ms": self.ms(0.999), "max_ms": self.ms(1.0),
             "servers_us": servers_us, "client_us": client_us, "disk_bytes": disk_bytes,
@@ -105,7 +104,6 @@ impl fmt::Display for LoadMode {
         match self {
             LoadMode::InFlight(callers) => write!(f, "{callers} in flight"),
             LoadMode::Clients(clients) => write!(f, "{clients} clients"),
-            LoadMode::Rate(rate) => write!(f, "at {rate}/s"),
         }
     }
 }

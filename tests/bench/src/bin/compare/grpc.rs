@@ -89,21 +89,15 @@ struct PutResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Get {
+struct Get {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct GetResponse {
+struct GetResponse {
     #[prost(message, optional, tag = "1")]
     entry: Option<Entry>,
-}
-
-impl GetResponse {
-    pub fn found(value: Bytes) -> GetResponse {
-        GetResponse { entry: Some(Entry { value, revision: 1 }) }
-    }
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -2,21 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bench::Latencies;
-use futures::StreamExt;
 use futures::future::{join, join_all};
-use futures::stream::FuturesUnordered;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::operation::{Data, Operation};
 use crate::usage::cpu_time;
 use crate::work::{Caller, MISSING_KEY, Work};
-
-/// The shortest sleep of the scheduling thread.
-const MIN_SLEEP: Duration = Duration::from_micros(100);
 
 /// A client of the system under test.
 pub trait Driver {
@@ -28,16 +21,13 @@ pub trait Driver {
     ) -> impl Future<Output = Result<u64, String>>;
 }
 
-/// A closed-loop concurrency or an open-loop rate.
+/// The concurrency of a load. Each caller starts a step when its last one ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoadMode {
     /// This many callers, each with one step in flight.
     InFlight(usize),
     /// Like `InFlight`, but each caller has its own client and connections.
     Clients(usize),
-    /// Steps per second, open loop. Latency counts from the scheduled start, to avoid coordinated omission
-    /// (Tene, "How not to measure latency").
-    Rate(u32),
 }
 
 /// The parameters of one run.
@@ -95,21 +85,7 @@ impl<'a> Stopwatch<'a> {
 impl Load {
     /// Runs and measures the load. `servers` are process ids.
     pub async fn run(self, driver: &impl Driver, data: &Data, servers: &[u32]) -> Stats {
-        match self.mode {
-            LoadMode::InFlight(callers) | LoadMode::Clients(callers) => {
-                self.run_closed_loop(callers, driver, data, servers).await
-            }
-            LoadMode::Rate(rate) => self.run_open_loop(rate, driver, data, servers).await,
-        }
-    }
-
-    async fn run_closed_loop(
-        self,
-        callers: usize,
-        driver: &impl Driver,
-        data: &Data,
-        servers: &[u32],
-    ) -> Stats {
+        let (LoadMode::InFlight(callers) | LoadMode::Clients(callers)) = self.mode;
         let (measuring, stopped) = (Cell::new(false), Cell::new(false));
         let stats = RefCell::new(Stats::default());
         let work = async |number| {
@@ -138,73 +114,6 @@ impl Load {
         join(stopwatch, join_all((0..callers).map(work))).await;
         stats.into_inner()
     }
-
-    async fn run_open_loop(
-        self,
-        rate: u32,
-        driver: &impl Driver,
-        data: &Data,
-        servers: &[u32],
-    ) -> Stats {
-        let stats = RefCell::new(Stats::default());
-        let callers = RefCell::new((Vec::new(), 0));
-        let counted_from = Instant::now() + self.warm_up;
-        let work = async |due| {
-            let mut caller = acquire_caller(&mut callers.borrow_mut(), data);
-            let outcome = caller.step(self.work, data, driver).await;
-            stats.borrow_mut().total_steps += u64::from(outcome.is_ok());
-            if due >= counted_from {
-                stats.borrow_mut().record(due, outcome);
-            }
-            callers.borrow_mut().0.push(caller);
-        };
-        let (mut due, mut in_flight) =
-            (schedule(rate, self.warm_up + self.duration), FuturesUnordered::new());
-        let mut stopwatch = None;
-        loop {
-            tokio::select! {
-                Some(due) = due.recv() => {
-                    if due >= counted_from && stopwatch.is_none() {
-                        stopwatch = Some(Stopwatch::begin(servers));
-                    }
-                    in_flight.push(work(due));
-                }
-                Some(()) = in_flight.next() => {}
-                else => break,
-            }
-        }
-        drop(in_flight);
-        let mut stats = stats.into_inner();
-        stopwatch.expect("the load outlasts its warm-up").end(&mut stats);
-        stats
-    }
-}
-
-/// Reuses an idle caller, or creates one.
-fn acquire_caller((idle, created): &mut (Vec<Caller>, usize), data: &Data) -> Caller {
-    idle.pop().unwrap_or_else(|| {
-        *created += 1;
-        Caller::new(*created, data)
-    })
-}
-
-/// Yields each step's scheduled start. Uses a thread, because tokio's timers have millisecond resolution.
-fn schedule(rate: u32, duration: Duration) -> UnboundedReceiver<Instant> {
-    let (sender, receiver) = unbounded_channel();
-    thread::spawn(move || {
-        let started = Instant::now();
-        for nth in 0.. {
-            let due = Duration::from_secs(nth) / rate;
-            let early = due.saturating_sub(started.elapsed());
-            if !early.is_zero() {
-                thread::sleep(early.max(MIN_SLEEP));
-            }
-            if due >= duration || sender.send(started + due).is_err() {
-                break;
-            }
-        }
-    });
-    receiver
 }
 
 impl Stats {

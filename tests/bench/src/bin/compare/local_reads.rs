@@ -33,14 +33,14 @@ pub fn run(plan: &Plan, runtime: &Runtime) {
         let etcd = {
             let env = TestEnv::new();
             let members = Members::start_on(network.as_ref(), &plan.etcd, env.path());
-            runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
+            runtime.block_on(async { fill(&data, &members.connect().await).await });
             let connect = |nth: usize| Etcd(channel(&members.bind_addresses[nth][1]));
             rates(plan, &data, Consistency::Linearizable, connect)
         };
         let [without, with] = [false, true].map(|local_reads| {
             let env = TestEnv::new();
             let nodes = start(&env, network.as_ref(), local_reads);
-            runtime.block_on(fill(&data, 0, &nodes[0].client().unwrap()));
+            runtime.block_on(fill(&data, &nodes[0].client().unwrap()));
             rates(plan, &data, Consistency::Lease, |nth| nodes[nth].client().unwrap())
         });
         for (nth, (load, _)) in LOADS.iter().enumerate() {

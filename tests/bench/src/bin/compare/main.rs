@@ -9,10 +9,8 @@ mod coordination;
 mod distkv;
 mod etcd;
 mod figures;
-mod growth;
 mod grpc;
 mod kills;
-mod limits;
 mod load;
 mod local_reads;
 mod machine;
@@ -40,7 +38,7 @@ use workload::System;
 /// Compares distkv with etcd.
 #[derive(Parser)]
 struct CommandLine {
-    /// Systems to measure [default: etcd,distkv; with --table also grpc]
+    /// Systems to measure [default: etcd,distkv; with --table also auto and grpc]
     #[arg(long, value_enum, value_delimiter = ',')]
     systems: Vec<System>,
     /// How often each workload is measured on a new cluster
@@ -58,12 +56,6 @@ struct CommandLine {
     /// Measure the workloads of the published table, each at its own concurrency
     #[arg(long, group = "step")]
     table: bool,
-    /// Measure distkv alone by partition count, key count and value size
-    #[arg(long, group = "step")]
-    growth: bool,
-    /// Measure this many sizes of each --growth series; the fifth has 1,024 partitions or 10 million keys
-    #[arg(long, default_value_t = 5)]
-    growth_sizes: usize,
     /// Measure three embedded nodes with and without local reads
     #[arg(long, group = "step", conflicts_with = "json")]
     local_reads: bool,
@@ -73,9 +65,6 @@ struct CommandLine {
     /// Measure these parts of the coordination benchmark
     #[arg(long, group = "step", value_enum, value_delimiter = ',', value_name = "PARTS")]
     coordination: Vec<coordination::Part>,
-    /// Measure upper bounds from single components of distkv
-    #[arg(long, group = "step", value_enum, value_delimiter = ',')]
-    limits: Vec<limits::Limit>,
     #[command(flatten)]
     sizes: coordination::Sizes,
     #[command(flatten)]
@@ -95,7 +84,9 @@ fn main() -> ExitCode {
 fn run(mut args: CommandLine) -> Result<(), String> {
     if args.systems.is_empty() {
         args.systems = vec![System::Etcd, System::Distkv];
-        args.systems.extend(args.table.then_some(System::Grpc));
+        if args.table {
+            args.systems.extend([System::Auto, System::Grpc]);
+        }
     }
     let etcd_version = check(&args)?;
     let plan = &args.plan;
@@ -108,9 +99,7 @@ fn run(mut args: CommandLine) -> Result<(), String> {
     });
     // One thread is enough for every load here, and leaves the cores to the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    if args.growth {
-        results["growth"] = json!(growth::run(&runtime, plan, args.growth_sizes));
-    } else if !args.coordination.is_empty() {
+    if !args.coordination.is_empty() {
         let benchmark = coordination::Benchmark {
             systems: &args.systems,
             rounds: args.rounds,
@@ -119,8 +108,6 @@ fn run(mut args: CommandLine) -> Result<(), String> {
             runtime: &runtime,
         };
         results["coordination"] = benchmark.run(&args.coordination)?;
-    } else if !args.limits.is_empty() {
-        results["limits"] = limits::run(&args.limits, args.rounds, plan, &runtime);
     } else if args.local_reads {
         local_reads::run(plan, &runtime);
     } else if let Some(kills) = args.kills {
@@ -161,8 +148,7 @@ fn run(mut args: CommandLine) -> Result<(), String> {
 fn check(args: &CommandLine) -> Result<Option<String>, String> {
     let compared =
         args.coordination.is_empty() || args.coordination.iter().any(|part| part.is_compared());
-    let uses_etcd =
-        !args.growth && args.limits.is_empty() && compared && args.systems.contains(&System::Etcd);
+    let uses_etcd = compared && args.systems.contains(&System::Etcd);
     let version = uses_etcd.then(|| publish::etcd_version(&args.plan.etcd)).transpose()?;
     if let Some(version) = &version {
         println!("etcd version {version}");

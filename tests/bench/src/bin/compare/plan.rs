@@ -30,9 +30,6 @@ pub struct Plan {
     /// Also this many separate clients, each with its own connections and one call in flight
     #[arg(long, value_delimiter = ',')]
     clients: Vec<usize>,
-    /// Also run puts and gets at this rate per second, doubling it until the system falls behind
-    #[arg(long)]
-    from_rate: Option<u32>,
     /// Seconds to measure each load
     #[arg(long, default_value_t = 3.0)]
     pub seconds: f64,
@@ -45,12 +42,6 @@ pub struct Plan {
     /// Number of keys
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
-    /// Add this round-trip time to every connection
-    #[arg(long)]
-    pub rtt_ms: Option<u64>,
-    /// Use this round-trip time for one node's connections; in etcd, a follower's
-    #[arg(long, requires = "rtt_ms")]
-    pub distant_rtt_ms: Option<u64>,
     /// The etcd program
     #[arg(long, env = "ETCD_BIN", default_value = "etcd")]
     pub etcd: PathBuf,
@@ -76,32 +67,19 @@ impl Plan {
         Load { work: workload.work, mode, warm_up, duration }
     }
 
-    /// Measures each selected workload at every concurrency and rate, on a fresh cluster of each system.
+    /// Measures each selected workload at every concurrency, on a fresh cluster of each system.
     pub fn measure(&self, systems: &[System], runtime: &Runtime) -> Vec<Measurement> {
         let mut figures = Vec::new();
         for workload in WORKLOADS.iter().filter(|workload| self.includes(workload.name)) {
             for &system in systems.iter().filter(|system| workload.supports(**system)) {
                 let deployment = Deployment::start(system, workload, self, runtime);
-                let mut measure = |mode| {
-                    let figure = deployment.measure(workload, self.load(workload, mode));
-                    let rate = figure.stats.rate();
-                    figures.push(figure);
-                    rate
-                };
                 for _ in 0..self.runs {
-                    for &in_flight in &self.in_flight {
-                        measure(LoadMode::InFlight(in_flight));
-                    }
-                    for &clients in &self.clients {
-                        measure(LoadMode::Clients(clients));
-                    }
-                }
-                if let Some(mut rate) = self.from_rate
-                    && ["puts", "gets"].contains(&workload.name)
-                {
-                    while measure(LoadMode::Rate(rate)) > 0.95 * f64::from(rate) {
-                        rate *= 2;
-                    }
+                    let one_client = self.in_flight.iter().copied().map(LoadMode::InFlight);
+                    let modes =
+                        one_client.chain(self.clients.iter().copied().map(LoadMode::Clients));
+                    figures.extend(
+                        modes.map(|mode| deployment.measure(workload, self.load(workload, mode))),
+                    );
                 }
                 deployment.stop();
             }
@@ -110,12 +88,12 @@ impl Plan {
     }
 }
 
-/// Writes every key once, starting at `from`.
-pub async fn fill(data: &Data, from: u64, driver: &impl Driver) {
+/// Writes every key once.
+pub async fn fill(data: &Data, driver: &impl Driver) {
     const WRITERS: usize = 16;
     // etcd limits a request to 1.5 MiB.
     const BATCH_BYTES: usize = 1 << 20;
-    let all: Vec<u64> = (from..data.keys).collect();
+    let all: Vec<u64> = (0..data.keys).collect();
     let batches: Vec<_> = all.chunks((BATCH_BYTES / data.value_bytes).clamp(1, 100)).collect();
     let writer = async |writer: usize| {
         let mut rng = SmallRng::seed_from_u64(writer as u64);

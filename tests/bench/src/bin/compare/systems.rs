@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use bench::{peak_memory, written};
-use cluster::{Cluster, Network, TestEnv, TestNode, eventually, retrying_client};
+use cluster::{Cluster, TestEnv, TestNode, eventually, retrying_client};
 use kvcore::api::{CallOptions, Client, Consistency, Node};
 use tokio::runtime::Runtime;
 
@@ -49,64 +49,32 @@ impl<'a> Deployment<'a> {
     pub fn start(system: System, workload: &Workload, plan: &Plan, runtime: &'a Runtime) -> Self {
         let env = TestEnv::new();
         let mut data = plan.data(workload);
-        let one_way = |rtt_ms| Duration::from_millis(rtt_ms) / 2;
-        let network = plan.rtt_ms.map(|rtt_ms| {
-            let network = Network::default();
-            network.delay(one_way(rtt_ms));
-            network
-        });
-        let distant = network.as_ref().zip(plan.distant_rtt_ms.map(one_way));
         let servers = match system {
             System::Etcd => {
-                let members = Members::start_on(network.as_ref(), &plan.etcd, env.path());
-                if let Some((network, delay)) = distant {
-                    let follower = (runtime.block_on(members.leader()) + 1) % 3;
-                    network.delay_process(
-                        members.pids()[follower],
-                        &members.bind_addresses[follower][0],
-                        delay,
-                    );
-                }
-                runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
+                let members = Members::start(&plan.etcd, env.path());
+                runtime.block_on(async { fill(&data, &members.connect().await).await });
                 Servers::Etcd(members)
             }
             System::Embedded => {
-                assert!(network.is_none(), "--rtt-ms does not apply to an embedded node");
                 let cluster = Cluster::of(&env, 2, &[]);
                 let node = cluster.member(env.path());
                 wait_balanced(&node);
                 let client = node.client().expect("the node is open");
-                runtime.block_on(fill(&data, 0, &client));
+                runtime.block_on(fill(&data, &client));
                 data.local_keys =
                     (0..data.keys).filter(|nth| is_local(&client, &data, *nth)).collect();
                 Servers::Distkv(cluster, Some(node))
             }
             System::Distkv | System::Auto | System::Grpc => {
                 let specs = (0..3).map(|nth| env.node(&format!("node-{nth}")));
-                let specs = specs.map(|spec| network.iter().fold(spec, TestNode::on_network));
                 let auto = (system == System::Auto).then_some("--partitions=auto");
                 let cluster = Cluster::bootstrap(specs.collect(), auto.as_slice());
                 cluster.wait_balanced(TIMEOUT);
-                if let Some((network, delay)) = distant {
-                    // The first node, because it leads with any number of partitions.
-                    network.delay_process(
-                        cluster.nodes[0].pid(),
-                        cluster.nodes[0].listen_address(),
-                        delay,
-                    );
-                    // A node that is hardly farther than the others keeps its leaders.
-                    if plan.distant_rtt_ms > plan.rtt_ms.map(|near| 2 * near + 8) {
-                        eventually(TIMEOUT, "leaders to leave the distant node", || {
-                            let led = cluster.nodes[0].led_partitions()?;
-                            if led.is_empty() { Ok(()) } else { Err(format!("it leads {led:?}")) }
-                        });
-                    }
-                }
                 let client = retrying_client(&cluster.endpoints());
                 if workload.grouped {
                     client.colocate(GROUPS.into(), 1, CallOptions::default()).wait().unwrap();
                 }
-                runtime.block_on(fill(&data, 0, &client));
+                runtime.block_on(fill(&data, &client));
                 if !workload.work.writes() {
                     // The first scans flush the write buffers, which is part of the fill.
                     let pids: Vec<_> = cluster.nodes.iter().map(TestNode::pid).collect();

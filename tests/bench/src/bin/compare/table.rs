@@ -6,40 +6,33 @@ use crate::figures::Measurement;
 use crate::load::LoadMode::{self, Clients, InFlight};
 use crate::plan::Plan;
 use crate::systems::Deployment;
-use crate::workload::System::{self, Distkv, Etcd, Grpc};
+use crate::workload::System::{self, Auto, Distkv, Etcd, Grpc};
 use crate::workload::Workload;
 
-/// Workload, concurrency and systems. Compared systems run back to back, because the speed of a
+/// Workload, concurrencies and systems. Compared systems run back to back, because the speed of a
 /// shared machine drifts, and take turns to go first.
-const ROWS: &[(&str, LoadMode, &[System])] = &[
-    ("puts", InFlight(1), &[Etcd, Distkv]),
-    ("puts", Clients(64), &[Distkv, Etcd]),
-    ("puts", InFlight(256), &[Etcd, Grpc]),
-    ("batches", InFlight(16), &[Distkv, Etcd]),
-    ("large-puts", InFlight(64), &[Etcd, Distkv]),
-    ("swaps", InFlight(256), &[Distkv, Etcd]),
-    ("gets", InFlight(1), &[Etcd, Distkv]),
-    ("gets", Clients(64), &[Distkv, Etcd]),
-    ("gets", InFlight(256), &[Grpc, Etcd, Distkv]),
-    ("lease-gets", InFlight(256), &[Distkv]),
-    ("stale-gets", InFlight(256), &[Distkv, Etcd]),
-    ("scans", InFlight(1), &[Distkv, Etcd]),
-    ("scans", Clients(64), &[Distkv, Etcd]),
-    ("scans", InFlight(256), &[Etcd, Distkv]),
-    ("ycsb-a", InFlight(256), &[Distkv, Etcd]),
-    ("ycsb-b", InFlight(256), &[Etcd, Distkv]),
-    ("ycsb-e", InFlight(256), &[Distkv, Etcd]),
+const ROWS: &[(&str, &[LoadMode], &[System])] = &[
+    ("puts", &[InFlight(1), Clients(64), InFlight(256)], &[Auto, Etcd, Distkv]),
+    ("puts", &[InFlight(256)], &[Grpc]),
+    ("gets", &[InFlight(1), Clients(64), InFlight(256)], &[Distkv, Etcd, Auto]),
+    ("gets", &[InFlight(256)], &[Grpc]),
+    ("scans", &[InFlight(1), Clients(64)], &[Auto, Etcd, Distkv]),
+    ("group-scans", &[Clients(64)], &[Etcd, Distkv]),
+    ("commits", &[InFlight(1), Clients(64)], &[Distkv, Etcd, Auto]),
+    ("transfers", &[InFlight(1)], &[Auto, Etcd, Distkv]),
+    ("group-transfers", &[InFlight(1)], &[Distkv, Etcd]),
 ];
 
-/// Measures each row on fresh clusters.
+/// Measures each workload on a fresh cluster of each system.
 pub fn rows(selected: &[System], plan: &Plan, runtime: &Runtime) -> Vec<Measurement> {
     let mut figures = Vec::new();
-    for &(name, mode, systems) in ROWS.iter().filter(|row| plan.includes(row.0)) {
+    for &(name, modes, systems) in ROWS.iter().filter(|row| plan.includes(row.0)) {
         let workload = Workload::named(name);
         for &system in systems.iter().filter(|system| selected.contains(system)) {
             let deployment = Deployment::start(system, workload, plan, runtime);
-            let load = plan.load(workload, mode);
-            figures.extend((0..plan.runs).map(|_| deployment.measure(workload, load)));
+            for &mode in (0..plan.runs).flat_map(|_| modes) {
+                figures.push(deployment.measure(workload, plan.load(workload, mode)));
+            }
             deployment.stop();
         }
     }
@@ -69,11 +62,11 @@ mod tests {
 
     #[test]
     fn every_row_is_supported_and_has_an_etcd_baseline() {
-        for &(name, mode, systems) in ROWS {
+        for &(name, modes, systems) in ROWS {
             let workload = Workload::named(name);
             assert!(systems.iter().all(|system| workload.supports(*system)), "{name}");
-            let baseline = ROWS.iter().find(|row| (row.0, row.1) == (workload.baseline, mode));
-            assert!(baseline.is_some_and(|row| row.2.contains(&Etcd)), "{name}");
+            let etcd = ROWS.iter().find(|row| row.0 == workload.baseline && row.2.contains(&Etcd));
+            assert!(etcd.is_some_and(|row| modes.iter().all(|it| row.1.contains(it))), "{name}");
         }
     }
 }
