@@ -33,15 +33,6 @@ target=$compiled-no-destructors
 flags='-ffunction-sections -fdata-sections'
 tools=(-DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++)
 portable=1
-# What distkv never calls is not compiled. RocksDB's C API still refers to it, from functions that the linker leaves out.
-unused=(
-    'tools/*' test_util/{testutil,transaction_test_util}.cc table/sst_file_dumper.cc env/fs_on_demand.cc
-    db/{repair,experimental,db_impl/db_impl_follower}.cc
-    utilities/{agg_merge,backup,blob_db,cassandra,checkpoint,copy_engine,leveldb_options,memory,options}'/*'
-    utilities/{option_change_migration,persistent_cache,secondary_index,simulator_cache,sorted_run_builder}'/*'
-    utilities/{cache_dump_load,debug,env_mirror,fault_injection_,trace/file_trace,types_util}'*'
-    utilities/transactions/{lock/,optimistic_,pessimistic_,transaction_,write_}'*'
-)
 if [ -n "${DISTKV_ZIG:-}" ]; then
     # Zig's clang is new enough to leave out the destructors itself, and objcopy reads only this machine's format.
     target=$cache/rocksdb-$version-${DISTKV_ZIG##*/}-no-destructors
@@ -49,7 +40,6 @@ if [ -n "${DISTKV_ZIG:-}" ]; then
     flags+=' -fc++-static-destructors=thread-local'
     flags+=' -fvisibility=hidden' # Zig's linker for macOS ignores the list of exports
     tools=("-DCMAKE_TOOLCHAIN_FILE=$DISTKV_ZIG/toolchain.cmake")
-    unused=() # and it needs every symbol, even for code that it leaves out
     [[ ${DISTKV_ZIG##*/} != *x86_64* ]] || portable=x86_64_v2
 elif [ "$(uname -m)" = x86_64 ]; then
     portable=x86-64-v2 # SSE4.2: hardware CRC32C
@@ -74,10 +64,6 @@ if [ ! -f "$compiled/lib/librocksdb.a" ]; then
     mkdir -p "$build/lz4"
     # Apart from the machine's other headers, which belong to its own glibc.
     cp "$(pkg-config --variable=includedir liblz4)"/lz4*.h "$build/lz4/"
-    for pattern in "${unused[@]}"; do
-        echo "file(GLOB_RECURSE unused $pattern)"
-        echo "set_source_files_properties(\${unused} PROPERTIES HEADER_FILE_ONLY ON)"
-    done >"$build/unused.cmake"
     cmake -S "$source/rocksdb" -B "$build" -G Ninja \
         -DCMAKE_BUILD_TYPE=Release "${tools[@]}" \
         -Dlz4_INCLUDE_DIRS="$build/lz4" -Dlz4_LIBRARIES="$(pkg-config --variable=libdir liblz4)/liblz4.a" \
@@ -85,7 +71,7 @@ if [ ! -f "$compiled/lib/librocksdb.a" ]; then
         -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
         -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
         -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS="$flags -w" \
-        -DCMAKE_PROJECT_INCLUDE="$build/unused.cmake" -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=40 >"$build.log" 2>&1 &&
+        -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=40 >"$build.log" 2>&1 &&
         NINJA_STATUS='[%f of %t] ' ninja -C "$build" -j "$(nproc)" rocksdb 2>&1 | tee -a "$build.log" |
         sed -un 's/^\[\([0-9]* of [0-9]*\)\].*/RocksDB: \1/p' >&2 || {
         tail -n 40 "$build.log" >&2
