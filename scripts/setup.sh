@@ -66,6 +66,8 @@ missing_packages() {
     have shellcheck || printf 'shellcheck\n'
     have protoc || printf 'protobuf-compiler\n'
     have curl || printf 'curl\n'
+    have openssl || printf 'openssl\n'
+    have npm || printf 'npm\n'
     have valgrind || printf 'valgrind\n'
     # Tests fill small file systems of their own. The tools of the system stand where not everyone looks.
     (PATH=$PATH:/usr/sbin:/sbin have mkfs.ext4) || printf 'e2fsprogs\n'
@@ -78,6 +80,10 @@ missing_packages() {
     have mvn || printf 'maven\n'
     [ -e /usr/include/cjson/cJSON.h ] || printf 'libcjson-dev\n'
     [ -e /usr/include/nlohmann/json.hpp ] || printf 'nlohmann-json3-dev\n'
+    # Debian packages CPython's own tests separately.
+    "$PYTHON" -c 'import test.mapping_tests' 2>/dev/null ||
+        "$PYTHON" -c 'import sys
+if sys.base_prefix == "/usr": print("libpython%d.%d-testsuite" % sys.version_info[:2])'
 }
 
 # bindgen loads libclang while it runs.
