@@ -3,8 +3,9 @@
 import shutil
 from pathlib import Path
 
+import pytest
 from builds import DIST, Release
-from processes import BUILD_TIMEOUT, require, run
+from processes import BUILD_TIMEOUT, run
 from released_programs import documented_files
 
 NEW_JARS = DIST / "kotlin/lib"
@@ -13,7 +14,8 @@ JVM_FLAGS = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 
 
 def require_toolchain() -> None:
-    require("java", "javac", "mvn")
+    if not all(map(shutil.which, ("java", "javac", "mvn"))):
+        pytest.skip("kotlin: needs a JDK and Maven")
     assert (NEW_JARS / "distkv.jar").exists(), "run `make kotlin` first"
 
 

@@ -9,7 +9,7 @@ use tempfile::tempdir;
 
 use super::tests::{noise, numbers, open, open_with_memory, write, write_both};
 use super::*;
-use crate::engine::testing::{TIMEOUT, put};
+use crate::engine::testing::{TIMEOUT, put, skip};
 
 /// Runs another test of this file in a process of its own, made by a shell script that ends with
 /// `exec "$@"`. Returns whether the script got that far.
@@ -77,8 +77,7 @@ fn on_a_small_disk(test: &str, mib: usize) {
         mount -t tmpfs -o size={mib}m small "$DISTKV_TEST_DIRECTORY" && exec "$@"' sh "$@""#
     );
     if !run_in_subprocess(test, &script, root.path()) {
-        let mut skip = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/skip.sh"));
-        assert!(skip.args(["namespaces", "mounting is not permitted"]).status().unwrap().success());
+        skip("namespaces", "mounting is not permitted");
     }
 }
 

@@ -11,7 +11,7 @@ use super::tests::{
     assert_corruption, crash_image, files, flip_bits, noise, open_with_memory, state_dir, write,
 };
 use super::*;
-use crate::engine::testing::{file_path, put};
+use crate::engine::testing::{file_path, put, skip};
 
 fn open(dir: &Path) -> RocksEngine {
     open_with_memory(dir, 4 << 20)
@@ -83,10 +83,12 @@ fn a_large_range_is_exported_as_several_files() {
 #[test]
 fn runs_can_be_imported_across_file_systems() {
     let root = tempdir().unwrap();
-    let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else { return };
+    let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
+        return skip("shm", "/dev/shm is not writable");
+    };
     let device = |dir: &Path| fs::metadata(dir).unwrap().dev();
     if device(root.path()) == device(elsewhere.path()) {
-        return;
+        return skip("shm", "temporary files and /dev/shm are on one file system");
     }
     let source = filled(&root.path().join("source"), 300, 100);
     let target = open(&root.path().join("target"));

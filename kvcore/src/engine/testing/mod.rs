@@ -10,6 +10,7 @@ pub(super) mod faulty;
 
 use std::ops::Range;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -18,6 +19,12 @@ use super::{Batch, Content, Engine, Family, Run};
 
 /// How long an engine may take to catch up with earlier writes.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Reports that the test cannot run on this machine. In CI that fails it, unless `name` is excused.
+pub(super) fn skip(name: &str, reason: &str) {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/skip.sh");
+    assert!(Command::new(script).args([name, reason]).status().unwrap().success());
+}
 
 /// A batch with one pair of [`Family::Data`].
 pub(super) fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Batch {
