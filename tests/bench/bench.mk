@@ -26,7 +26,8 @@ STEP_sqlite = $(ON_DISK) .venv/bin/python tests/bench/versus_sqlite.py
 bench-etcd: STEPS ?= table service headline failover django celery sqlite
 bench-etcd: build .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/benchmarks.md (30 minutes); STEPS=name repeats one step
 	@command -v valkey-server >/dev/null || { echo 'the published results need valkey-server in the PATH' >&2; exit 1; }
-	@$(foreach step,$(STEPS),$(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
+	@$(foreach step,$(STEPS),$(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json; \
+		git rev-parse --short HEAD >dist/bench/$(step).commit;)
 	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
 
 bench-quick: $(BINARY) ### a short comparison that publishes nothing (3 minutes); the last line has the main ratios

@@ -116,11 +116,17 @@ def sustained_table(step: Record, kills: Record) -> str:
     return table(["Measurement", "distkv", "etcd", "Ratio"], rows)
 
 
-def conditions(step: Record) -> str:
+def measured_commit(results: Path) -> str:
+    commits = {name: (results / f"{name}.commit").read_text().strip() for name in STEPS}
+    if len(set(commits.values())) != 1:
+        raise ReportError(f"the steps measured different commits; rerun the older ones: {commits}")
+    return commits["table"]
+
+
+def conditions(step: Record, commit: str) -> str:
     """The commit, the machine and the versions."""
     machine = step["machine"]
     p50, p99 = machine["sync_us"]
-    commit = subprocess.check_output(["git", "rev-parse", "--short", "HEAD"], text=True).strip()
     valkey = subprocess.check_output(["valkey-server", "--version"], text=True).partition("v=")[2].split()[0]
     return (
         f"The results are from one run of commit {commit}, with etcd {step['etcd_version']} and Valkey {valkey}, "
@@ -130,9 +136,9 @@ def conditions(step: Record) -> str:
     )
 
 
-def write(page: Path, steps: dict[str, Record]) -> None:
+def write(page: Path, steps: dict[str, Record], commit: str) -> None:
     blocks = {
-        "conditions": conditions(steps["table"]),
+        "conditions": conditions(steps["table"], commit),
         "service": rates_table(steps["service"], ("Valkey", "etcd")),
         "workloads": workloads_table(steps["table"]),
         "sustained": sustained_table(steps["headline"], steps["failover"]["kills"]),
@@ -152,12 +158,12 @@ def write(page: Path, steps: dict[str, Record]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("page", type=Path, help="the Markdown page to update")
-    parser.add_argument("results", type=Path, help=f"directory of {'.json, '.join(STEPS)}.json")
+    parser.add_argument("results", type=Path, help=f"directory of {'.json, '.join(STEPS)}.json, and a .commit file for each")
     args = parser.parse_args()
     try:
         steps = {name: json.loads((args.results / f"{name}.json").read_text()) for name in STEPS}
         check(steps)
-        write(args.page, steps)
+        write(args.page, steps, measured_commit(args.results))
     except (OSError, json.JSONDecodeError, ReportError) as error:
         sys.exit(f"report: {error}")
 
