@@ -52,7 +52,7 @@ help-all: ## list all targets and their variables
 NEEDS_TOOLS := $(filter-out build demo install,$(MAKECMDGOALS))
 
 setup: ### install missing Debian packages; SKIP_SETUP=1 skips this
-	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 7 to 25 minutes on two cores. Later ones reuse its cache.' >&2)
+	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 10 to 25 minutes on two cores. Later ones reuse its cache.' >&2)
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh $(if $(NEEDS_TOOLS),,--build))
 
 ## --- building -----------------------------------------------------------------------------------
