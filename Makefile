@@ -9,6 +9,10 @@ ifndef PARALLEL
 endif
 SUBMAKE = $(MAKE) --no-print-directory SKIP_SETUP=1
 
+# A user's settings that would break the scripts' `cd`, and installs into .venv.
+unexport CDPATH
+export PIP_USER := 0
+
 PREFIX ?= /usr/local
 DESTDIR ?=
 
@@ -65,7 +69,7 @@ $(BINARY): $(PROGRAM) | setup
 
 compile-program:
 	$(RELEASE) cargo build --release --locked -p distkv-standalone
-	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY)
+	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY).$$$$; mv $(BINARY).$$$$ $(BINARY)
 
 $(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c) | setup
 	$(call cached,library,$(LIBRARY))
@@ -95,9 +99,9 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 	@mkdir -p $(@D)
 	@sed 's/@VERSION@/$(VERSION)/; s/@SONAME@/$(SONAME)/' $< > $@
 
-# Tools for the wheel and the demo. The environment is recreated if its Python no longer exists.
+# Tools for the wheel and the demo. The environment is recreated if its Python no longer exists, or its creation was interrupted.
 .venv/.build-tools: python/requirements-dev.txt | setup
-	@.venv/bin/python -c '' 2>/dev/null || { rm -rf .venv; "$$(scripts/python.sh)" -m venv .venv; }
+	@.venv/bin/python -m pip --version >/dev/null 2>&1 || { rm -rf .venv; "$$(scripts/python.sh)" -m venv .venv; }
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint $< maturin tqdm
 	@touch $@
 
@@ -210,26 +214,28 @@ $(POLYGLOT): $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(UNIFFI) scripts/polyglot.sh $(
 polyglot-demo: build $(POLYGLOT) ### run Python, C++, Kotlin and Swift programs that share jobs in one cluster
 	.venv/bin/python examples/polyglot/polyglot.py
 
-install: SHARE = $(DESTDIR)$(PREFIX)/share
+# Spaces are escaped instead of quoted, so that a prefix may start with ~.
+install: DEST = $(subst $() ,\ ,$(DESTDIR)$(PREFIX))
+install: SHARE = $(DEST)/share
 install: ## install the built program and C library: PREFIX=DIR
 	@test -e $(BINARY) -a -e $(PKGCONFIG) || { echo 'the program or the C library is not built: run `make build` first' >&2; exit 1; }
-	install -d $(addprefix $(DESTDIR)$(PREFIX)/,bin lib/pkgconfig lib/cmake/distkv include/distkv)
-	install -m 755 $(BINARY) $(DESTDIR)$(PREFIX)/bin/
-	install -m 755 dist/lib/$(SHARED) $(DESTDIR)$(PREFIX)/lib/
-	install -m 644 dist/lib/libdistkv.a $(DESTDIR)$(PREFIX)/lib/
-	cp -P dist/lib/$(SONAME) dist/lib/libdistkv.so $(DESTDIR)$(PREFIX)/lib/
-	install -m 644 $(filter-out dist/include/distkv/%,$(HEADERS)) $(DESTDIR)$(PREFIX)/include/
-	install -m 644 $(filter dist/include/distkv/%,$(HEADERS)) $(DESTDIR)$(PREFIX)/include/distkv/
-	install -m 644 $(PKGCONFIG) $(DESTDIR)$(PREFIX)/lib/pkgconfig/
-	install -m 644 $(CMAKE) $(DESTDIR)$(PREFIX)/lib/cmake/distkv/
+	install -d $(DEST)/{bin,lib/pkgconfig,lib/cmake/distkv,include/distkv}
+	install -m 755 $(BINARY) $(DEST)/bin/
+	install -m 755 dist/lib/$(SHARED) $(DEST)/lib/
+	install -m 644 dist/lib/libdistkv.a $(DEST)/lib/
+	cp -P dist/lib/$(SONAME) dist/lib/libdistkv.so $(DEST)/lib/
+	install -m 644 $(filter-out dist/include/distkv/%,$(HEADERS)) $(DEST)/include/
+	install -m 644 $(filter dist/include/distkv/%,$(HEADERS)) $(DEST)/include/distkv/
+	install -m 644 $(PKGCONFIG) $(DEST)/lib/pkgconfig/
+	install -m 644 $(CMAKE) $(DEST)/lib/cmake/distkv/
 	install -d $(SHARE)/distkv
 	install -m 644 bindings/c/distkv.supp $(SHARE)/distkv/
-	install -d $(addprefix $(SHARE)/,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d)
-	$(BINARY) man $(SHARE)/man/man1 >/dev/null
-	$(BINARY) completion bash >$(SHARE)/bash-completion/completions/distkv
-	$(BINARY) completion zsh >$(SHARE)/zsh/site-functions/_distkv
-	$(BINARY) completion fish >$(SHARE)/fish/vendor_completions.d/distkv.fish
-	@echo 'For Python: pip install dist/python/*.whl'
+	install -d $(SHARE)/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
+	umask 022; $(BINARY) man $(SHARE)/man/man1 >/dev/null
+	umask 022; $(BINARY) completion bash >$(SHARE)/bash-completion/completions/distkv
+	umask 022; $(BINARY) completion zsh >$(SHARE)/zsh/site-functions/_distkv
+	umask 022; $(BINARY) completion fish >$(SHARE)/fish/vendor_completions.d/distkv.fish
+	@echo 'For Python, in a virtual environment: pip install dist/python/*.whl'
 
 ## --- testing ------------------------------------------------------------------------------------
 
@@ -426,4 +432,4 @@ generate: setup .venv/.tools ### regenerate the bindings from bindings/api.rs, a
 
 clean: ## remove build outputs, except the cached RocksDB
 	rm -rf dist .venv "$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/products"
-	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv/target}" cargo clean
+	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/target}" cargo clean

@@ -27,9 +27,26 @@ key() {
     } | sha256sum | cut -d ' ' -f 1
 }
 
+# Outputs appear by a rename, because make would take a truncated one for up to date.
+restore() {
+    local staging output
+    mkdir -p dist && staging=$(mktemp -d dist/restoring.XXXXXX) || return
+    tar --extract --touch --file "$entry" --directory "$staging" || { rm -rf "$staging" && return 1; }
+    for output in "${outputs[@]}"; do
+        rm -rf "$output" && mkdir -p "${output%/*}" && mv -T "$staging/$output" "$output" || return
+    done
+    rm -rf "$staging"
+}
+
+save() {
+    mkdir -p "$folder" && partial=$(mktemp "$folder/partial.XXXXXX") || return
+    trap 'rm -f "$partial"' EXIT
+    tar --create --file "$partial" "${outputs[@]}" && rm -f "$folder"/*.tar && mv "$partial" "$entry"
+}
+
 before=$(key)
 entry=$folder/$before.tar
-if [ -f "$entry" ] && tar --extract --touch --file "$entry"; then
+if [ -f "$entry" ] && restore; then
     echo "$name: unchanged sources, restored from $folder"
     exit 0
 fi
@@ -38,9 +55,4 @@ fi
 
 # If an input changed during the build, the outputs match neither key.
 [ "$(key)" = "$before" ] || exit 0
-mkdir -p "$folder"
-partial=$(mktemp "$folder/partial.XXXXXX")
-trap 'rm -f "$partial"' EXIT
-tar --create --file "$partial" "${outputs[@]}"
-rm -f "$folder"/*.tar
-mv "$partial" "$entry"
+save || echo "$name: built, but not saved in $folder; other clones will build it again" >&2

@@ -12,9 +12,9 @@
 # It also goes by the workspace wrapper, so each clone has its own, one that does nothing; `cargo clippy`,
 # which puts itself in that place, goes by where its settings are.
 
-distkv_scripts=$(cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)
+distkv_scripts=$(CDPATH='' cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)
 
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv/target}"
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/target}"
 export RUSTC_WORKSPACE_WRAPPER="$distkv_scripts/rustc.sh"
 export CLIPPY_CONF_DIR="${distkv_scripts%/*}"
 

@@ -15,7 +15,7 @@ if ! cargo +nightly --version >/dev/null 2>&1; then
 fi
 
 # A separate target directory, because everything is instrumented for coverage.
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/distkv/fuzz
+cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/fuzz
 PATH=$PATH:$cache/bin
 cargo +nightly fuzz --version >/dev/null 2>&1 || cargo install --locked --debug --root "$cache" cargo-fuzz
 # Threads of a node that lives to the end hold what looks like leaks to the address sanitizer.

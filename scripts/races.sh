@@ -12,7 +12,7 @@ if ! cargo +nightly miri --version >/dev/null 2>&1 ||
 fi
 
 export ROCKSDB_LIB_DIR=unused
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/distkv
+cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}
 host=$(rustc +nightly -vV | sed -n 's/^host: //p')
 
 # Miri has no signals and no network, so what needs a node is left out; and one that leaks on purpose.

@@ -12,8 +12,9 @@ manifest=${1:-$(dirname "$0")/../Cargo.toml}
 cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}
 
 source_of_crate() {
-    cargo metadata --format-version 1 --locked --manifest-path "$manifest" |
-        python3 -c '
+    local metadata
+    metadata=$(cargo metadata --format-version 1 --locked --manifest-path "$manifest") || return
+    python3 -c '
 import json, os, sys
 for package in json.load(sys.stdin)["packages"]:
     if package["name"] == "librocksdb-sys":
@@ -21,7 +22,7 @@ for package in json.load(sys.stdin)["packages"]:
         break
 else:
     sys.exit("librocksdb-sys is not in the lock file")
-'
+' <<<"$metadata"
 }
 
 read -r version source < <(source_of_crate)

@@ -107,7 +107,7 @@ install_packages() {
         "other names, run make with SKIP_SETUP=1"
     local root=()
     if [ "$(id -u)" != 0 ]; then
-        have sudo || die "neither root nor sudo here, please install: $*"
+        have sudo || die "neither root nor sudo here, please install: $*; or run make with SKIP_SETUP=1 to go without"
         root=(sudo)
     fi
     say "installing $*"
