@@ -22,7 +22,7 @@ run() { # PROGRAM
 .venv/bin/python -m venv "$work/python"
 PATH=$work/python/bin:$PATH PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1 bash -euc "$(code sh python)" >/dev/null
 code python python >"$work/manual.py"
-(cd "$work/python" && bin/python "$work/manual.py") >/dev/null
+(cd "$work/python" && STORE_URL=./data bin/python "$work/manual.py") >/dev/null
 echo 'ok      docs/python.md, in a new environment'
 
 make --no-print-directory install PREFIX="$work/prefix" >/dev/null
