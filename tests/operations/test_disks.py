@@ -1,6 +1,7 @@
 """File systems that lack hard links, and corruption that only the next start would meet."""
 
 import os
+from contextlib import suppress
 
 import pytest
 from processes import require, run, wait_until
@@ -48,7 +49,8 @@ def test_the_scrub_finds_corrupt_metadata_and_the_node_keeps_serving(site):
     assert site.metric(node, "scrub_errors_total") == 0
     flipped = 0
     for path in node.directory.glob("state/*.sst"):
-        with path.open("r+b") as table:
+        # The compaction's inputs are deleted in the background.
+        with suppress(FileNotFoundError), path.open("r+b") as table:
             data = table.read()
             # Compression leaves only parts of it as they are.
             at = max(data.find(marker[start : start + 12].encode()) for start in range(0, 200, 12))

@@ -122,10 +122,13 @@ def test_a_prefix_that_fills_the_disk(site, runbook):
     assert steps.step("delete-prefix") == "240\n"
     assert steps.step("compact").count(" ok\n") == 3
     assert all(node["bytes_after"] < 1 << 20 for node in site.json("compact")["nodes"])
-    for node in site.nodes:
-        wait_until(
-            lambda node=node: sum(file.stat().st_size for file in node.directory.glob("state/*.sst")) < 1 << 20, "space"
-        )
+
+    def space_is_free():
+        with suppress(FileNotFoundError):  # a table was deleted after it was listed
+            tables = (node.directory.glob("state/*.sst") for node in site.nodes)
+            return all(sum(file.stat().st_size for file in files) < 1 << 20 for files in tables)
+
+    wait_until(space_is_free, "space")
     assert "logs/debug/" in steps.step("quota")
     wait_until(lambda: not refuses(lambda: db.put("logs/debug/more", "x"), distkv.TooLargeError), "writes to resume")
     assert db.get("logs/audit/1") == b"kept"

@@ -46,7 +46,7 @@ pub mod run;
 mod scratch;
 pub mod single_file;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 use std::fmt::Debug;
 use std::ops::Range;

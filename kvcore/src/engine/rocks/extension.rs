@@ -45,6 +45,7 @@ mod tests {
 
     use rustix::fs::{Advice, fadvise};
 
+    use crate::engine::rocks::tests::tables;
     use crate::engine::rocks::{RocksEngine, RocksOptions};
     use crate::engine::{Batch, Engine, Family};
 
@@ -57,8 +58,9 @@ mod tests {
         engine.write(&batch).unwrap();
         drop(engine);
         let engine = open();
-        for entry in dir.path().read_dir().unwrap() {
-            fadvise(File::open(entry.unwrap().path()).unwrap(), 0, None, Advice::DontNeed).unwrap();
+        // Only the tables: RocksDB is deleting its previous manifest in the background.
+        for table in tables(dir.path()) {
+            fadvise(File::open(table).unwrap(), 0, None, Advice::DontNeed).unwrap();
         }
         for n in (0..20_000).step_by(97) {
             let resident = engine.get_resident(Family::Data, &key(n)).unwrap();

@@ -67,11 +67,7 @@ pub(super) fn numbers(engine: &RocksEngine, family: Family) -> Vec<u32> {
 /// Copies the current files to a sibling directory, to simulate a power loss.
 pub(super) fn crash_image(dir: &Path, name: &str) -> PathBuf {
     let image = dir.with_file_name(name);
-    fs::create_dir(&image).unwrap();
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        fs::copy(&path, image.join(path.file_name().unwrap())).unwrap();
-    }
+    testing::crash::copy(dir, &image);
     image
 }
 

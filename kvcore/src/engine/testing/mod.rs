@@ -2,10 +2,12 @@
 //!
 //! - `conformance`: the suite that every engine must pass.
 //! - `conformance_runs`: its export and import tests.
+//! - `crash`: copies of directories that are in use.
 //! - `faulty`: a wrapper that delays or rejects writes and imports.
 
 pub(super) mod conformance;
 pub(super) mod conformance_runs;
+pub(crate) mod crash;
 pub(super) mod faulty;
 
 use std::ops::Range;

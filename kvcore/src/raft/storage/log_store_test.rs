@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::MemoryEngine;
+use crate::engine::testing::crash;
 use crate::raft::journal::{Journal, transfer_snapshot};
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::SnapshotData;
@@ -140,10 +141,7 @@ async fn append(log: &mut LogStore, entries: Vec<LogEntry>) {
 /// A crash image: a copy of the files while the log is open.
 fn crash(dir: &TempDir) -> TempDir {
     let image = tempfile::tempdir().unwrap();
-    for file in std::fs::read_dir(dir.path()).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), image.path().join(file.file_name())).unwrap();
-    }
+    crash::copy(dir.path(), image.path());
     image
 }
 

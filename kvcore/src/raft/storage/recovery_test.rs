@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::engine::testing::crash;
 use crate::engine::{RocksEngine, RocksOptions};
 
 fn disk_engine(dir: &Path) -> Arc<dyn Engine> {
@@ -28,7 +29,7 @@ async fn a_crash_rolls_back_to_the_last_flush_and_each_entry_applies_once() {
 
     // A crash image: a copy of the files while the engine is open.
     let image = tempfile::tempdir().unwrap();
-    copy(dir.path(), image.path()).unwrap();
+    crash::copy(dir.path(), image.path());
     let engine = disk_engine(image.path());
     let mut machine = open(7, &engine);
     assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(position_of(5))));
@@ -70,45 +71,12 @@ impl Disk {
         Staging::open(Some(dir), 1 << 20, 1 << 30, 1).unwrap()
     }
 
-    /// Copies the files as a crash image. Retries if RocksDB's background work changes them during the copy.
+    /// Copies the files as a crash image.
     fn crash(&self) -> Disk {
-        loop {
-            let image = Disk::new();
-            let before = names(self.dir.path());
-            if copy(self.dir.path(), image.dir.path()).is_ok() && names(self.dir.path()) == before {
-                return image;
-            }
-        }
+        let image = Disk::new();
+        crash::copy(self.dir.path(), image.dir.path());
+        image
     }
-}
-
-/// All files under a directory, with their sizes.
-fn names(dir: &Path) -> Vec<(std::path::PathBuf, u64)> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            files.extend(names(&path));
-        } else {
-            files.push((path, entry.metadata().map_or(0, |metadata| metadata.len())));
-        }
-    }
-    files.sort();
-    files
-}
-
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() {
-            std::fs::create_dir(&to)?;
-            copy(&from, &to)?;
-        } else {
-            std::fs::copy(&from, &to)?;
-        }
-    }
-    Ok(())
 }
 
 /// The recovered list and applied position. Opens the replica twice, since recovery modifies the files.
