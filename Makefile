@@ -37,6 +37,9 @@ PROGRAM := $(CORE) $(call sources,examples/standalone)
 # $(call cached,NAME,OUTPUTS): runs the target compile-NAME, unless the user's cache has its outputs for these prerequisites.
 cached = @scripts/cached.sh $(1) '$^' '$(2)' $(SUBMAKE) compile-$(1)
 
+# $(call publish,MODE,FILE,OUTPUT): an output appears by a rename, because make would take a truncated one for up to date.
+publish = install -D -m $(1) $(2) $(3).$$$$; mv $(3).$$$$ $(3)
+
 BINARY := dist/bin/distkv
 LIBRARY := dist/lib/$(SHARED) dist/lib/libdistkv.a
 HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h include/*.hpp include/distkv/*.hpp)))
@@ -69,7 +72,7 @@ $(BINARY): $(PROGRAM) | setup
 
 compile-program:
 	$(RELEASE) cargo build --release --locked -p distkv-standalone
-	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY).$$$$; mv $(BINARY).$$$$ $(BINARY)
+	@$(ENV) $(call publish,755,"$$CARGO_TARGET_DIR/release/distkv",$(BINARY))
 
 $(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c) | setup
 	$(call cached,library,$(LIBRARY))
@@ -79,7 +82,7 @@ $(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c)
 compile-library:
 	$(RELEASE) cargo build --release --locked -p distkv-c
 	@$(ENV) out=$$CARGO_TARGET_DIR/release; \
-	install -D -m 755 "$$out/libdistkv.so" dist/lib/$(SHARED); \
+	$(call publish,755,"$$out/libdistkv.so",dist/lib/$(SHARED)); \
 	scripts/prelink.sh "$$out"/libdistkv.{a,so} dist/lib/libdistkv.a
 
 trained: pgo
@@ -132,13 +135,13 @@ compile-uniffi:
 	@mkdir -p $(dir $(UNIFFI))
 	$(ENV) cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin --language swift \
 		--out-dir dist/uniffi "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
-	@$(ENV) strip -o $(UNIFFI) "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
 	$(ENV) scripts/prelink.sh "$$CARGO_TARGET_DIR"/release/libdistkv_uniffi.{a,so} dist/uniffi/libdistkv_swift.a
+	@$(ENV) strip -o $(UNIFFI).$$$$ "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"; mv $(UNIFFI).$$$$ $(UNIFFI)
 
 JAR := dist/kotlin/lib/distkv.jar
 $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
 	mvn --batch-mode --quiet -f bindings/uniffi/kotlin package -DskipTests
-	@install -m 644 dist/kotlin/target/distkv.jar $@
+	@$(call publish,644,dist/kotlin/target/distkv.jar,$@)
 
 kotlin: $(JAR) ## build the Kotlin and Java package
 

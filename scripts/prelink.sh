@@ -14,4 +14,5 @@ nm --defined-only --portability "$work/distkv.o" | awk '$2 == "u" { print "--wea
 objcopy "@$work/unique" "$work/distkv.o"
 objcopy --keep-global-symbols="$work/exports" "$work/distkv.o"
 ar rcsD "$work/library.a" "$work/distkv.o"
-install -m 644 "$work/library.a" "$3"
+install -m 644 "$work/library.a" "$3.$$"
+mv "$3.$$" "$3"

@@ -46,6 +46,22 @@ def test_a_killed_restore_leaves_no_truncated_output(clone):
     assert Path("dist/out/file").stat().st_size == 1000000
 
 
+@pytest.mark.parametrize(
+    ("part", "output"), [("program", "dist/bin/distkv"), ("library", "dist/lib/libdistkv.so.?.?.?")]
+)
+def test_a_killed_build_leaves_no_truncated_output(clone, part, output):
+    # This install writes a part of its last argument and then waits to be killed.
+    install = 'for to; do :; done\nmkdir -p "${to%/*}"\necho part >"$to"\n: >ready\nread _'
+    for name, text in ("cargo", ""), ("install", install):
+        (clone / name).write_text(f"#!/bin/sh\n{text}")
+        (clone / name).chmod(0o755)
+    env = {"PATH": f"{clone}:{os.environ['PATH']}", "ROCKSDB_LIB_DIR": "unused"}
+    with spawn("make", f"compile-{part}", env=env) as build:
+        wait_until(Path("ready").exists, "the partial copy")
+        os.killpg(build.pid, signal.SIGKILL)
+    assert not list(clone.glob(output))
+
+
 def test_a_build_succeeds_if_it_cannot_be_saved(clone):
     (clone / "cache").touch()
     done = run_unchecked(*cached())
