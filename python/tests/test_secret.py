@@ -175,6 +175,22 @@ def test_a_command_finds_the_secret_of_the_only_instance(secrets, service):
         assert cli("get", "key", "--endpoints=./data") == "value\n"
 
 
+@pytest.mark.parametrize("workers", [1, 3])
+def test_a_service_with_a_secret_takes_the_node_from_a_plain_process(secrets, service, workers):
+    url = f"distkv://./data?peers={service.address(0)}&secret_file=secret"
+    replace("secret", secrets[0])
+    with distkv.connect("./data") as plain:
+        plain.put("key", "value")
+        for db in together(lambda _: service.enter_context(distkv.connect(url)), range(workers)):
+            assert db.get("key", timeout=30) == b"value"
+            assert db.status().address == service.address(0)
+        with pytest.raises(distkv.UnauthenticatedError):
+            plain.get("key", timeout=30)
+    # A host that belongs to the service does not yield, so its refusal is final.
+    with pytest.raises(distkv.UnauthenticatedError, match="another secret"):
+        distkv.open("data", shared=True, listen=service.address(0), secret=secrets[1])
+
+
 def test_an_open_with_only_the_secret_keeps_the_other_recorded_settings(secrets, service):
     nodes = service.three()
     nodes[0].close()

@@ -73,7 +73,7 @@ async fn connect(
     mut hosts: Hosts,
     waiting: Waiting,
 ) -> Result<(Pool, Router)> {
-    let name = options.cluster_name.clone();
+    let (name, is_service) = (options.cluster_name.clone(), options.has_network_settings());
     let options = blocking(move || with_recorded_settings(options)).await?;
     let mut security = Security {
         tls: Certificates::load(&options.tls, None).await?,
@@ -119,7 +119,13 @@ async fn connect(
                 Err(error) => error,
             };
             pool.close().await;
-            if error.kind().is_denial() || cluster_name::is_mismatch(&error) {
+            if error.kind().is_denial() && is_service && host.yields {
+                // The node that takes this one's place will accept the service's credentials.
+                waiting.set(format_args!(
+                    "another process to give up the node of the shared store data_dir=`{dir}`"
+                ));
+                drop(hosts.changed().await);
+            } else if error.kind().is_denial() || cluster_name::is_mismatch(&error) {
                 return Err(error);
             }
             failure = Some(error);

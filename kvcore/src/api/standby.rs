@@ -206,7 +206,12 @@ impl Standby {
     }
 
     fn host(&self, node: &Node, with_key: bool) -> Result<()> {
-        let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
+        let host = SharedHost {
+            cluster: node.cluster(),
+            node: node.id(),
+            address: node.address(),
+            yields: !self.options.has_network_settings(),
+        };
         self.users.set_outcome(None);
         self.file.publish(&host, with_key)?;
         tracing::info!(address = host.address, "this process hosts the shared store");

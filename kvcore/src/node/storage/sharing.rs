@@ -17,6 +17,8 @@ use crate::types::{ClusterId, Error, NodeId, Result};
 
 const NAME: &str = "distkv-shared";
 const MAGIC: &str = "distkv-shared 1";
+/// The optional last word of a record. Earlier releases ignore it, also in the place of a key.
+const YIELDS: &str = "yields";
 /// Records are padded to this size and overwritten in place, which works on a full disk.
 const RECORD: usize = 512;
 
@@ -26,6 +28,8 @@ pub(crate) struct SharedHost {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
     pub(crate) address: String,
+    /// Whether its process has no network settings, and so yields to one that has.
+    pub(crate) yields: bool,
 }
 
 /// One participant's handle on the file. All calls block.
@@ -99,6 +103,9 @@ impl SharedFile {
         if with_key && is_private(&self.file) {
             record += &format!("{:x} ", HostKey::generate()?.0);
         }
+        if host.yields {
+            record += YIELDS;
+        }
         self.write(&record)
     }
 
@@ -157,6 +164,7 @@ fn parse(host: &str) -> Option<(SharedHost, Option<HostKey>)> {
         cluster: ClusterId(u128::from_str_radix(fields.next()?, 16).ok()?),
         node: NodeId(u64::from_str_radix(fields.next()?, 16).ok()?),
         address: fields.next()?.to_owned(),
+        yields: fields.clone().any(|field| field == YIELDS),
     };
     Some((host, fields.next().and_then(|key| u128::from_str_radix(key, 16).ok()).map(HostKey)))
 }
@@ -172,7 +180,23 @@ mod tests {
     use crate::types::Kind;
 
     fn host() -> SharedHost {
-        SharedHost { cluster: ClusterId(u128::MAX), node: NodeId(7), address: "[::1]:7400".into() }
+        SharedHost {
+            cluster: ClusterId(u128::MAX),
+            node: NodeId(7),
+            address: "[::1]:7400".into(),
+            yields: false,
+        }
+    }
+
+    #[test]
+    fn a_record_says_that_its_host_yields_with_or_without_a_key() {
+        let (dir, host) = (tempfile::tempdir().unwrap(), SharedHost { yields: true, ..host() });
+        let file = SharedFile::open(dir.path()).unwrap();
+        for with_key in [true, false] {
+            file.publish(&host, with_key).unwrap();
+            assert_eq!(file.host().as_ref(), Some(&host));
+            assert_eq!(SharedFile::keys(dir.path())(None).is_some(), with_key);
+        }
     }
 
     #[test]
