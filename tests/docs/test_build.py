@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from processes import run, run_unchecked, spawn, wait_until
+from processes import require, run, run_unchecked, spawn, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -98,3 +98,21 @@ def test_install_with_a_space_in_the_prefix_and_a_strict_umask(tmp_path):
     assert run(tmp_path / "my prefix/bin/distkv", "--version").startswith("distkv ")
     assert (tmp_path / "my prefix/share/man/man1/distkv.1").exists()
     assert [path for path in tmp_path.glob("my prefix/*/**/*") if not path.stat().st_mode & 0o004] == []
+
+
+def test_a_fully_static_link_and_cmake_through_a_linked_lib(tmp_path, monkeypatch):
+    require("cmake", "pkg-config")
+    monkeypatch.chdir(tmp_path)
+    run("make", "-C", ROOT, "install", f"PREFIX={tmp_path}/usr", env={"MAKEFLAGS": ""})
+    Path("lib").symlink_to("usr/lib")
+    source = ROOT / "examples/c/quickstart.c"
+    flags = run("pkg-config", "--static", "--cflags", "--libs", "distkv", env={"PKG_CONFIG_PATH": "usr/lib/pkgconfig"})
+    run("cc", "-static", source, *flags.split(), "-o", "linked")
+    run("./linked")
+    Path("CMakeLists.txt").write_text(
+        "cmake_minimum_required(VERSION 3.16)\nproject(example C)\nfind_package(distkv REQUIRED)\n"
+        f'add_executable(example "{source}")\ntarget_link_libraries(example -static distkv::static)\n'
+    )
+    run("cmake", "-B", "build", f"-Ddistkv_DIR={tmp_path}/lib/cmake/distkv")
+    run("cmake", "--build", "build", env={"MAKEFLAGS": ""})
+    run("build/example")
