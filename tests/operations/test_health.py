@@ -1,12 +1,14 @@
 """`health` and the metrics report clock skew, the age of the last backup and risks."""
 
 import json
+import os
+import select
 import time
 from pathlib import Path
 
 import distkv
 import pytest
-from processes import run, wait_until
+from processes import run, spawn, wait_until
 
 
 def test_the_last_backup_is_recorded_once_it_is_complete(site, tmp_path):
@@ -21,6 +23,15 @@ def test_the_last_backup_is_recorded_once_it_is_complete(site, tmp_path):
     result = site.attempt("health", "--wait=120")
     assert result.stdout == "healthy\n"
     assert " ago" in result.stderr
+
+
+def test_a_wait_shows_its_reasons_on_a_terminal(site):
+    address = site.add_node().address
+    command = site.nodes[0].binary, "ok-to-stop", address, "--wait", f"--endpoints={address}", f"--tls-dir={site.root}"
+    screen, terminal = os.openpty()
+    with open(screen, "rb", 0) as shown, open(terminal, "wb") as stderr, spawn(*command, stderr=stderr):
+        assert select.select([shown], [], [], 120)[0]
+        assert shown.readline().startswith(b"not yet ok to stop: ")
 
 
 def test_clock_skew_is_a_warning(site):

@@ -11,6 +11,10 @@ use crate::args::endpoints::{POLL_INTERVAL, Target};
 use crate::args::node_name::NodeName;
 use crate::args::seconds::Seconds;
 use crate::output::{findings, report};
+use crate::terminal;
+
+/// How often a wait shows its reasons on a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct Check {
@@ -55,6 +59,7 @@ impl Check {
         fetch: impl Fn(&Client, CallOptions) -> Result<HealthReport>,
     ) -> Result<ExitCode> {
         let deadline = Instant::now() + self.wait.map_or(Duration::ZERO, Duration::from);
+        let mut shown = Instant::now();
         let (problems, health) = loop {
             let result =
                 self.target.connect().and_then(|(client, options)| fetch(&client, options));
@@ -71,6 +76,11 @@ impl Check {
                         break result.map(|report| (report.problems.clone(), Some(report)))?;
                     }
                 }
+            }
+            if *terminal::STDERR && shown.elapsed() >= PROGRESS_INTERVAL {
+                let reasons = result.map_or_else(|it| it.to_string(), |it| it.problems.join("; "));
+                report::eprint_line(&format!("not yet {verdict}: {reasons}"));
+                shown = Instant::now();
             }
             thread::sleep(POLL_INTERVAL);
         };
