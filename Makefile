@@ -23,19 +23,37 @@ SHARED := libdistkv.so.$(VERSION)
 # Sets the target directory and the RocksDB paths. The first use builds RocksDB.
 ENV := . scripts/env.sh;
 
+# The same, for compiling from the copy of the sources that all clones share.
+COPY := . scripts/copy.sh;
+MANIFEST := --locked --manifest-path "$$SOURCE_COPY/Cargo.toml"
+
 # The same for release builds, which use the PGO profile if `make pgo` has recorded one.
 PGO_PROFILE := dist/counts.profdata
-RELEASE := $(ENV) [ ! -e $(PGO_PROFILE) ] || export RUSTFLAGS="$${RUSTFLAGS:-} -Cprofile-use=$$PWD/$(PGO_PROFILE)";
+RELEASE := $(COPY) [ ! -e $(PGO_PROFILE) ] || export RUSTFLAGS="$${RUSTFLAGS:-} -Cprofile-use=$$PWD/$(PGO_PROFILE)";
+
+# Selects the features of `cargo test --workspace`, which any test target does. Other features would compile the core again.
+AS_TESTED := $(MANIFEST) --workspace --test tree
+
+# In a checkout, the outputs are optimized. In the copy, where the tests run, they all come from one quick compilation.
+# $(call compile,PACKAGE) precedes the commands that use the package's files in $(OUT).
+ifeq ($(SOURCE_COPY),$(CURDIR))
+QUICK := 1
+COMPILED := dist/.compiled
+compile = $(COPY)
+OUT := dist/compiled
+UNIFFI_BINDGEN := $(OUT)/uniffi-bindgen
+else
+compile = $(RELEASE) cargo build --release $(MANIFEST) -p $(1);
+OUT := $$CARGO_TARGET_DIR/release
+UNIFFI_BINDGEN := cargo build $(AS_TESTED) --bin uniffi-bindgen; "$$CARGO_TARGET_DIR/debug/uniffi-bindgen"
+endif
 
 # The prerequisites of a build output. Cargo decides which of them to recompile.
 sources = $(shell find $(1) -type f -not -name '*_test.rs' -not -path '*/tests/*' \
 	-not -path '*/.*' -not -path '*/__pycache__/*' -not -name '*.so' 2>/dev/null)
-CORE := Cargo.toml Cargo.lock $(wildcard $(PGO_PROFILE)) $(call sources,kvcore proto)
+CORE := Cargo.toml Cargo.lock $(wildcard $(PGO_PROFILE)) $(filter-out kvcore/cli/%,$(call sources,kvcore proto))
 ALLOCATOR := .cargo/config.toml $(call sources,bindings/allocator)
-PROGRAM := $(CORE) $(call sources,examples/standalone)
-
-# $(call cached,NAME,OUTPUTS): runs the target compile-NAME, unless the user's cache has its outputs for these prerequisites.
-cached = @scripts/cached.sh $(1) '$^' '$(2)' $(SUBMAKE) compile-$(1)
+PROGRAM := $(CORE) $(call sources,kvcore/cli)
 
 # $(call publish,MODE,FILE,OUTPUT): an output appears by a rename, because make would take a truncated one for up to date.
 publish = install -D -m $(1) $(2) $(3).$$$$; mv $(3).$$$$ $(3)
@@ -46,20 +64,22 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
+MAKEFILES_WITH_TARGETS := Makefile tests/suites.mk tests/bench/bench.mk
+
 # Every target with a plain name is a command, not a file.
-.PHONY: $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' Makefile tests/bench/bench.mk)
+.PHONY: $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' $(MAKEFILES_WITH_TARGETS))
 
 help:
-	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILES_WITH_TARGETS)
 
 help-all: ## list all targets and their variables
-	@awk -F ':.* ###? ' '/^[a-z-]+:.* ###? / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.* ###? ' '/^[a-z-]+:.* ###? / { printf "  make %-19s %s\n", $$1, $$2 }' $(MAKEFILES_WITH_TARGETS)
 
 # Not empty if any goal needs the tools of the tests.
 NEEDS_TOOLS := $(filter-out build demo install,$(MAKECMDGOALS))
 
 setup: ### install missing Debian packages; SKIP_SETUP=1 skips this
-	@$(if $(wildcard $(BINARY))$(SKIP_SETUP),:,echo 'A first build takes 10 to 25 minutes on two cores. Later ones reuse its cache.' >&2)
+	@$(if $(wildcard $(BINARY))$(SKIP_SETUP)$(filter $(SUITES),$(MAKECMDGOALS)),:,echo 'A first build takes 10 to 25 minutes on two cores. Later ones reuse its cache.' >&2)
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh $(if $(NEEDS_TOOLS),,--build))
 
 ## --- building -----------------------------------------------------------------------------------
@@ -67,27 +87,24 @@ setup: ### install missing Debian packages; SKIP_SETUP=1 skips this
 build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) $(if $(NEEDS_TOOLS),.venv/.tools) .venv/.wheel ## build the program, C library and Python wheel into dist/
 	@du --dereference --apparent-size -h $(BINARY) dist/lib/libdistkv.so dist/python/*.whl | awk '{ print "built: " $$2 " (" $$1 ")" }'
 
-$(BINARY): $(PROGRAM) | setup
-	$(call cached,program,$@)
+# The outputs are linked into the copy, because a cargo command in any clone may replace those in the target directory.
+dist/.compiled: Makefile scripts/copy.sh $(PROGRAM) $(ALLOCATOR) $(call sources,bindings/c bindings/rust bindings/uniffi python tests/conformance) | setup
+	$(COPY) cargo build $(AS_TESTED) --lib --bin distkv --bin conformance --bin table --bin uniffi-bindgen
+	@mkdir -p $(OUT)
+	@$(COPY) ln -f "$$CARGO_TARGET_DIR"/debug/{distkv,conformance,table,uniffi-bindgen,libdistkv{,_uniffi}.{a,so},libdistkv_native.so} $(OUT)/
+	@touch $@
 
-compile-program:
-	$(RELEASE) cargo build --release --locked -p distkv-standalone
-	@$(ENV) $(call publish,755,"$$CARGO_TARGET_DIR/release/distkv",$(BINARY))
+$(BINARY): $(PROGRAM) | setup $(COMPILED)
+	$(call compile,distkv-standalone) $(call publish,755,"$(OUT)/distkv",$@)
 
-$(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c) | setup
-	$(call cached,library,$(LIBRARY))
+$(LIBRARY) &: $(CORE) scripts/prelink.sh $(ALLOCATOR) $(call sources,bindings/c) | setup $(COMPILED)
+	$(call compile,distkv-c) $(call publish,755,"$(OUT)/libdistkv.so",dist/lib/$(SHARED)); \
+	scripts/prelink.sh "$(OUT)"/libdistkv.{a,so} dist/lib/libdistkv.a
 	@ln -sfn $(SHARED) dist/lib/$(SONAME)
 	@ln -sfn $(SONAME) dist/lib/libdistkv.so
 
-compile-library:
-	$(RELEASE) cargo build --release --locked -p distkv-c
-	@$(ENV) out=$$CARGO_TARGET_DIR/release; \
-	$(call publish,755,"$$out/libdistkv.so",dist/lib/$(SHARED)); \
-	scripts/prelink.sh "$$out"/libdistkv.{a,so} dist/lib/libdistkv.a
-
-trained: pgo
 pgo: setup ### `make build` with profile-guided optimization (15 more minutes)
-	scripts/train.sh $(PGO_PROFILE)
+	$(COPY) scripts/train.sh $(PGO_PROFILE)
 	@$(SUBMAKE) build
 
 dist/include/%: include/%
@@ -112,14 +129,15 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	@touch $@
 
-dist/python/.built: $(PROGRAM) $(ALLOCATOR) $(call sources,python) .venv/.build-tools | setup
+dist/python/.built: $(PROGRAM) $(ALLOCATOR) $(call sources,python) .venv/.build-tools | setup $(COMPILED) $(if $(QUICK),.venv/.tools)
 	@rm -rf dist/python
-	$(call cached,wheel,dist/python)
-	@touch $@
-
-compile-wheel:
-	$(RELEASE) .venv/bin/maturin build --release --locked --manifest-path python/Cargo.toml \
+ifdef QUICK
+	$(COPY) scripts/quick-wheel.sh "$(OUT)/libdistkv_native.so" dist/python
+else
+	$(RELEASE) .venv/bin/maturin build --release --locked --manifest-path "$$SOURCE_COPY/python/Cargo.toml" \
 		--interpreter "$$PWD/.venv/bin/python" --out dist/python
+endif
+	@touch $@
 
 .venv/.wheel: dist/python/.built
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --force-reinstall dist/python/*.whl
@@ -127,20 +145,28 @@ compile-wheel:
 
 # The native library for Kotlin and Swift. uniffi generates their sources from its symbols, so it is stripped afterwards.
 UNIFFI := dist/uniffi/lib/libdistkv_uniffi.so
-$(UNIFFI): $(CORE) $(ALLOCATOR) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs scripts/prelink.sh $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
-	$(call cached,uniffi,dist/uniffi)
+$(UNIFFI): $(CORE) $(ALLOCATOR) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs scripts/prelink.sh $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup $(COMPILED)
+	@mkdir -p $(@D)
+	$(call compile,distkv-uniffi) $(UNIFFI_BINDGEN) generate --no-format --language kotlin --language swift \
+		--out-dir dist/uniffi "$(OUT)/libdistkv_uniffi.so"; \
+	scripts/prelink.sh "$(OUT)"/libdistkv_uniffi.{a,so} dist/uniffi/libdistkv_swift.a; \
+	strip -o $@.$$$$ "$(OUT)/libdistkv_uniffi.so"; mv $@.$$$$ $@
 
-compile-uniffi:
-	$(RELEASE) cargo build --release --locked -p distkv-uniffi
-	@mkdir -p $(dir $(UNIFFI))
-	$(ENV) cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin --language swift \
-		--out-dir dist/uniffi "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
-	$(ENV) scripts/prelink.sh "$$CARGO_TARGET_DIR"/release/libdistkv_uniffi.{a,so} dist/uniffi/libdistkv_swift.a
-	@$(ENV) strip -o $(UNIFFI).$$$$ "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"; mv $(UNIFFI).$$$$ $(UNIFFI)
+# This file changes only if the generated Kotlin does, so that a change of the core compiles no Kotlin.
+dist/kotlin/generated.sha256: $(UNIFFI)
+	@mkdir -p $(@D)
+	@find dist/uniffi/io -type f -exec sha256sum {} + | sort >$@.new
+	@cmp --silent $@.new $@ || mv $@.new $@
+
+MAVEN := mvn --batch-mode --quiet -f bindings/uniffi/kotlin
+dist/kotlin/.compiled: dist/kotlin/generated.sha256 $(call sources,bindings/uniffi/kotlin)
+	@rm -rf dist/kotlin/target
+	$(MAVEN) package -DskipTests
+	@touch $@
 
 JAR := dist/kotlin/lib/distkv.jar
-$(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
-	mvn --batch-mode --quiet -f bindings/uniffi/kotlin package -DskipTests
+$(JAR): $(UNIFFI) dist/kotlin/.compiled
+	$(MAVEN) resources:resources jar:jar
 	@$(call publish,644,dist/kotlin/target/distkv.jar,$@)
 
 kotlin: $(JAR) ## build the Kotlin and Java package
@@ -150,20 +176,18 @@ kotlin-if-available: $(UNIFFI)
 	@if $(HAS_KOTLIN); then $(SUBMAKE) kotlin; else scripts/skip.sh kotlin 'needs a JDK and Maven'; fi
 
 # Unchanged files keep their modification time, so that Swift does not recompile them.
-SWIFT := dist/swift/distkv/lib/libdistkv_uniffi.so
+SWIFT := dist/swift/.built
 $(SWIFT): $(UNIFFI) $(call sources,bindings/uniffi/swift)
-	@mkdir -p $(@D) dist/swift/distkv/Sources/{DistkvFFI,distkv_uniffiFFI}
+	@mkdir -p dist/swift/distkv/lib dist/swift/distkv/Sources/{DistkvFFI,distkv_uniffiFFI}
 	@rm -rf dist/swift/distkv/{Sources/Distkv,Tests}
 	@cp -pr bindings/uniffi/swift/* dist/swift/distkv/
 	@install -C -m 644 dist/uniffi/DistkvFFI.swift dist/swift/distkv/Sources/DistkvFFI/
 	@install -C -m 644 dist/uniffi/distkv_uniffiFFI.h dist/swift/distkv/Sources/distkv_uniffiFFI/
 	@install -C -m 644 dist/uniffi/distkv_uniffiFFI.modulemap dist/swift/distkv/Sources/distkv_uniffiFFI/module.modulemap
-	@install -C -m 644 dist/uniffi/libdistkv_swift.a $(@D)/
+	@install -C -m 644 dist/uniffi/libdistkv_swift.a dist/swift/distkv/lib/
 	@# SwiftPM does not track the library. Its checksum in a source file makes programs link again.
-	@echo "let libraryChecksum = \"$$(cksum <$(@D)/libdistkv_swift.a)\"" >dist/swift/Checksum.swift
+	@echo "let libraryChecksum = \"$$(cksum <dist/uniffi/libdistkv_swift.a)\"" >dist/swift/Checksum.swift
 	@install -C -m 644 dist/swift/Checksum.swift dist/swift/distkv/Sources/DistkvFFI/
-	@# Programs do not load it, but deployment scripts for earlier releases copy it.
-	@install -C -m 755 $(UNIFFI) $@
 	@touch $@
 
 swift: $(SWIFT) ## build the Swift package
@@ -242,45 +266,49 @@ install: ## install the built program and C library: PREFIX=DIR
 
 ## --- testing ------------------------------------------------------------------------------------
 
-# Everything is built first, so that no compiler competes with a cluster's timers. The simulation has its own clock.
-AT_ONCE = $(SUBMAKE) PARALLEL=1 --jobs --output-sync=target
-CONFORMANCE := dist/conformance/table
-test: setup ## run the tests that every change must pass
-	@$(AT_ONCE) test-sim compile-tests build kotlin-if-available compile-swift-tests $(CONFORMANCE)
-	@$(SUBMAKE) test-rust test-python .venv/.docs-tools
-	@$(AT_ONCE) test-operations test-docs
-	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
-	@$(SUBMAKE) conformance
+PREVIOUS_RELEASE := 076a40ae
 
-test-full: test test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout test-archive test-frameworks test-browser compat ## also run the long tests (several hours)
-
-# Cluster tests start the release binary. The Python extension has no Rust tests.
 # Every target selects the same packages: another selection would change the unified features and recompile dependencies.
-TESTS := cargo test --no-fail-fast --workspace --exclude distkv-python --locked
+TESTS := cargo test $(MANIFEST) --no-fail-fast --workspace
 # Most tests wait for timers and disks, so more of them run at once than there are cores.
 THREADS ?= $(shell echo $$((2 * $$(nproc))))
-test-rust: $(BINARY) ### the Rust tests: ONLY=name
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) -- --test-threads=$(THREADS) $(ONLY)
+PYTEST := .venv/bin/python -m pytest -p scripts.pytest_skips
+PACKAGE_PYTEST := $(PYTEST) -c python/pyproject.toml --rootdir .
 
-compile-tests: setup
-	$(ENV) $(TESTS) --no-run --quiet
+CONFORMANCE := dist/conformance/table
+$(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,bindings/rust tests/conformance/src) | setup $(COMPILED)
+	$(call compile,conformance) install -D --strip -t $(@D) "$(OUT)"/{conformance,table}
+
+ifneq ($(QUICK)$(OPTIMIZED),)
+include tests/suites.mk
+else
+# The first of these goals runs them all in the copy, and then lists the time of each step. The lock on the copy is closed for them,
+# so that a process that outlives them, such as the Kotlin compiler, does not keep it.
+SUITES := $(sort $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' tests/suites.mk))
+$(SUITES): in-copy ; @:
+in-copy: setup
+	@+$(COPY) cd "$$SOURCE_COPY"; rm -f dist/times; trap '[ ! -e dist/times ] || sort -k3,3nr dist/times' EXIT; \
+	$(SUBMAKE) $(filter $(SUITES),$(MAKECMDGOALS)) $(if $(wildcard $(FROM)),FROM=$(abspath $(FROM))) 8>&-
+endif
+
+LONG_SUITES := test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout \
+	test-archive test-kubernetes test-frameworks test-browser
+test-full: setup ## run `test`, `compat` and the long tests on the optimized build (several hours)
+	@$(SUBMAKE) OPTIMIZED=1 test $(LONG_SUITES) compat
 
 test-long: $(BINARY) ### the long fault scenarios: ONLY=name
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it --test scripts -- --ignored $(ONLY)
+	$(COPY) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it --test scripts -- --ignored $(ONLY)
 
 # The simulation needs no RocksDB. The optimization level applies only to the workspace's crates.
-SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=1 cargo run --quiet --locked -p sim --features machine --
-test-sim: setup ### a few simulation seeds
-	$(SIM) --seeds 3
-	$(SIM) --seeds 4 --deploys
-	$(SIM) --seeds 2 --local-reads
+SIM = export ROCKSDB_LIB_DIR=unused; $(COPY) CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=line-tables-only cargo run --quiet $(MANIFEST) -p sim --features machine --
 
 BUGS := SkippedSync ForgottenVote EndlessLease StaleConfirmation LostSessions HalfChange Heap BlindCommands NoReadLock \
 	LostDecision IgnoredLock NoDeletionList DroppedEvent EarlyExpiry UnloggedExpiry UncheckedFence UnconfirmedCut UnresolvedCut \
 	ServingParent UninheritedSessions SkippedFence JobClaimedTwice IgnoredStall NoElectionBackoff TransferToSlowDisk IgnoredLinks \
 	IgnoredZones NoLeaderBackoff
-LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
+LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease UnrevokedScaleIn VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
 	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches
+ARCHIVE_BUGS := UnarchivedWrite UnleasedRead UnarchivedLocks
 test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 8
 	$(SIM) --seeds 8 --mixed-timeouts
@@ -290,21 +318,11 @@ test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 200 --deploys --inject EarlyShrink
 	$(SIM) --seeds 8 --local-reads --mixed-timeouts
 	$(SIM) --seeds 8 --local-reads --deploys
+	$(SIM) --seeds 24 --archive
 	for bug in $(LEASE_BUGS); do $(SIM) --seeds 200 --local-reads --inject $$bug; done
+	for bug in $(ARCHIVE_BUGS); do $(SIM) --seeds 200 --archive --inject $$bug; done
 	for bug in $(BUGS); do $(SIM) --seeds 200 --inject $$bug; done
 	$(SIM) --seeds 200 --inject WrongIdentity --quiet
-
-PYTEST := .venv/bin/python -m pytest -p scripts.pytest_skips
-PACKAGE_PYTEST := $(PYTEST) -c python/pyproject.toml --rootdir .
-test-python: build ### the Python tests
-	$(PACKAGE_PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
-
-test-compat: build $(UNIFFI) ### the part of `compat` that needs no build of a release
-	$(PACKAGE_PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
-
-compat: build kotlin-if-available $(SWIFT) ### test the programs, clients and data of every release against this version
-	$(PACKAGE_PYTEST) tests/compat
-	@for release in $$(cat tests/compat/releases.txt); do $(SUBMAKE) upgrade FROM=$$release; done
 
 test-deploy: build ### test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" $(PYTEST) --numprocesses=3 tests/deploy
@@ -312,18 +330,17 @@ test-deploy: build ### test certificate rotation, grpcurl, the Go and Node clien
 # The runs mostly wait for grace periods, so more of them run at once than there are cores.
 test-rollout: JOBS ?= 4
 test-rollout: build $(JAR) ### take busy services with ephemeral nodes through deploys, scaling and crashes: JOBS=4 at once, or RUN=celery-hook
-	scripts/older.sh 9a82615f library >/dev/null
+	scripts/older.sh $(PREVIOUS_RELEASE) library >/dev/null
 	$(PYTEST) $(if $(RUN),-s -k '$(RUN)',-v -raP --numprocesses=$(JOBS) --maxschedchunk=1) tests/rollout
 
 test-archive: build ### take a service through scaling to zero and the loss of all disks, with its archive on a real S3 server: ROUNDS=10
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh iproute2)
 	ROUNDS=$(ROUNDS) scripts/with-s3.sh $(PYTEST) -v -raP --numprocesses=3 --maxschedchunk=1 tests/archive
 
-test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
-	$(PYTEST) --numprocesses=$(THREADS) tests/operations
-
-test-docs: build .venv/.docs-tools ### follow the tutorial and the production checklist, and build the site and check its links
-	$(PYTEST) --numprocesses=2 --dist=loadfile tests/docs
+test-kubernetes: build ### take the example Deployment through a rollout, drains, crashes and a lost quorum on real Kubernetes, as root: RUN=rollout
+	@obstacle=$$(.venv/bin/python -B tests/kubernetes/prerequisites.py); \
+	if [ -n "$$obstacle" ]; then exec scripts/skip.sh "$${obstacle%%: *}" "$${obstacle#*: }"; fi; \
+	tools=$$(scripts/kubernetes-tools.sh); PATH="$$tools:$$PATH" exec $(PYTEST) -v -raP $(if $(RUN),-s -k '$(RUN)') tests/kubernetes
 
 test-browser: build ### test the status page in Chromium, and save screenshots in dist/screenshots
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh chromium fonts-dejavu-core)
@@ -332,9 +349,6 @@ test-browser: build ### test the status page in Chromium, and save screenshots i
 
 test-frameworks: build $(JAR) ### run the frameworks' own tests on the adapters, and services in gunicorn, uWSGI, Apache, Spring Boot and Tomcat
 	scripts/test-frameworks.sh
-
-test-c: build ### the C and C++ tests
-	scripts/test-c.sh
 
 test-sanitizers: build ### the C and C++ tests under valgrind and sanitizers
 	scripts/test-c.sh --full
@@ -347,53 +361,28 @@ test-install: build kotlin-if-available $(SWIFT) ### build programs against the 
 test-crate: setup ### verify the Rust packages, and build HEAD offline in a vendored project
 	scripts/test-crate.sh
 
-test-kotlin: $(BINARY) kotlin-if-available ### the Kotlin and Java tests
-	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh; fi
-
-compile-swift-tests: $(SWIFT)
-	scripts/swift.sh swift build --build-tests --disable-swift-testing --package-path dist/swift/distkv --scratch-path dist/swift/build || [ $$? = 77 ]
-
-test-swift: $(BINARY) $(SWIFT) ### the Swift tests
-	scripts/test-swift.sh
-
 test-polyglot: build $(POLYGLOT) ### test the demo in four languages
 	$(PACKAGE_PYTEST) examples/polyglot
-
-$(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,bindings/rust tests/conformance/src) | setup
-	$(call cached,conformance,$(@D))
-
-compile-conformance:
-	$(RELEASE) cargo build --release --locked -p conformance
-	@$(ENV) install -D --strip -t $(dir $(CONFORMANCE)) "$$CARGO_TARGET_DIR"/release/{conformance,table}
-
-conformance: build $(UNIFFI) $(CONFORMANCE) ### replay the same scripts in each binding, and print the table: LANGUAGES="rust python"
-	$(CONFORMANCE) tests/conformance $(LANGUAGES)
 
 # `make test-full` runs only a few rounds.
 kill: ROUNDS ?= 200
 kill: $(BINARY) ### kill nodes at random under load and check for lost writes: ROUNDS=200 SEED=n, POWER=1 for power failures
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) POWER=$(POWER) \
+	$(COPY) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) POWER=$(POWER) \
 		$(TESTS) --test it -- kill:: --include-ignored --nocapture
 
 moves: ROUNDS ?= 50
 moves: $(BINARY) ### kill nodes during replica moves while others join and leave: ROUNDS=50 SEED=n
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) \
+	$(COPY) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) \
 		$(TESTS) --test it -- moves:: --include-ignored --nocapture
 
 soak: MINUTES ?= 60
 soak: $(BINARY) ### run three nodes with TLS under mixed operations and faults, checking for data loss and leaks: MINUTES=60 SEED=n
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" MINUTES=$(MINUTES) SEED=$(SEED) \
+	$(COPY) DISTKV_BIN="$$PWD/$(BINARY)" MINUTES=$(MINUTES) SEED=$(SEED) \
 		$(TESTS) --test it -- soak:: --include-ignored --nocapture
 
-# The newest tag, or the commit before this one.
-upgrade: FROM ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || git rev-parse HEAD~1)
-upgrade: $(BINARY) ### test a rolling upgrade and rollback: FROM=commit or path of the older binary
-	older=$$(scripts/older.sh "$(FROM)"); \
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
-
 sim: SEEDS ?= 100
-sim: setup ### deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, BUG=name injects a bug, MIXED=1 varies the election timeouts, DEPLOYS=1 replaces instances, LOCAL=1 uses local reads, HOSTS=n allows up to 30 nodes
-	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(LOCAL),--local-reads) $(if $(HOSTS),--hosts $(HOSTS)) $(addprefix --inject ,$(or $(BUG),$(PLANT))) $(if $(STEPS),--steps $(STEPS))
+sim: setup ### deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, BUG=name injects a bug, MIXED=1 varies the election timeouts, DEPLOYS=1 replaces instances, LOCAL=1 uses local reads, ARCHIVE=1 recovers from an archive, HOSTS=n allows up to 30 nodes
+	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(LOCAL),--local-reads) $(if $(ARCHIVE),--archive) $(if $(HOSTS),--hosts $(HOSTS)) $(addprefix --inject ,$(BUG)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi archive backup config import keys log records wire
@@ -405,21 +394,6 @@ races: setup ### check the C ABI for undefined behaviour and the core for data r
 
 include tests/bench/bench.mk
 
-# With --examples, `cargo doc` enables the same features as `cargo check --all-targets`, so it compiles nothing.
-CLIPPY := $(ENV) RUSTC_WORKSPACE_WRAPPER="$$PWD/scripts/clippy.sh"
-check: setup .venv/.tools .venv/.docs-tools ## check formatting, lints, generated files and licences
-	cargo metadata --locked --format-version 1 >/dev/null
-	scripts/version.sh --check
-	cargo fmt --all --check
-	$(CLIPPY) cargo check --workspace --all-targets --locked --keep-going
-	$(CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --exclude distkv-c --exclude distkv-abi \
-		--lib --bins --examples --no-deps --locked --keep-going
-	scripts/lint.sh
-	$(ENV) cargo run --quiet --locked -p xtask -- --check
-	@deny=$$(command -v .venv/bin/cargo-deny cargo-deny | head -n 1) || true; \
-	if [ -n "$$deny" ]; then $$deny --locked check --hide-inclusion-graph licenses bans sources; \
-	else scripts/skip.sh cargo-deny 'there is no prebuilt one for this machine; run `cargo install cargo-deny` to check the licences'; fi
-
 ## --- maintenance --------------------------------------------------------------------------------
 
 fix: setup generate ## format the code and regenerate the bindings
@@ -427,12 +401,11 @@ fix: setup generate ## format the code and regenerate the bindings
 	cargo fmt --all
 
 reference: setup ### regenerate docs/cli.md from the --help text
-	$(ENV) WRITE_REFERENCE=1 $(TESTS) -p distkv-standalone --lib the_reference
+	$(COPY) WRITE_REFERENCE=1 $(TESTS) --tests --quiet the_reference; cp "$$SOURCE_COPY/docs/cli.md" docs/
 
-header: generate
 generate: setup .venv/.tools ### regenerate the bindings from bindings/api.rs, and the C header and its reference
 	$(ENV) cargo run --quiet --locked -p xtask
 
 clean: ## remove build outputs, except the cached RocksDB
-	rm -rf dist .venv "$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/products"
+	rm -rf dist .venv
 	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/target}" cargo clean

@@ -5,22 +5,20 @@
 //!
 //! | Attribute | On | Meaning |
 //! |---|---|---|
-//! | `since` | function | The C API version that added it. Required |
 //! | `core` | function | The call of the core, if it differs |
 //! | `discardable` | function | Callers may ignore the result. Otherwise a JSON result adds `_json` to the C and C++ names |
 //! | `c`, `cpp`, `c_result` | function | The name in C after `distkv_client_`, in C++, or of the output in C, if it differs |
 //! | `rust` | function | The method of `Admin` if its name differs, or `by_hand`, as for every call on data |
-//! | `kotlin_class` | function | The base class of `Client` that declares it. Moving a method breaks compiled programs |
+//! | `kotlin_class` | function | The base class of `Client` that declares it |
 //! | `swift` | argument | The label, if it differs |
 //! | `core` | record | The name of the core's struct, if it differs |
 //! | `by_hand` | record | The layers that have their own declaration |
-//! | `added` | record | Its last fields, if a release lacks them. In Python and Kotlin they are optional and not compared |
 //!
 //! In documentation, `ring()`, `Kind::NotFound`, `allow_all` and `None` are spelled as in each language. A last paragraph
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "14"]
+#![c_api_version = "15"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -45,7 +43,6 @@ struct PartitionStatus;
 struct SplitStatus;
 struct ScalingStatus;
 struct PlannedSplit;
-#[added = "blocked"]
 struct ScalingPlan;
 
 #[by_hand = "swift"]
@@ -57,7 +54,6 @@ struct UserInfo;
 #[by_hand = "swift"]
 struct AccessList;
 
-#[added = "archive_lag_ms"]
 struct HealthReport;
 struct MemberLevel;
 struct UpgradeStatus;
@@ -70,7 +66,6 @@ struct QueueStats;
 #[by_hand = "rust"]
 struct QueueInfo;
 #[by_hand = "rust"]
-#[added = "error died_at_ms"]
 struct DeadJob;
 
 // --- Counters and prefixes ---
@@ -78,18 +73,16 @@ struct DeadJob;
 /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns the new
 /// value. An absent key counts as 0.
 ///
-/// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is set only if the
+/// By default the key keeps its TTL or lease. A TTL that is given is set only if the
 /// key has no expiry yet, so later increments do not extend it.
 ///
-/// `Kind::InvalidArgument` if the value is not such an integer or the sum overflows; `Kind::Unsupported` below feature
-/// level 3.
+/// `Kind::InvalidArgument` if the value is not such an integer or the sum overflows.
 ///
 /// >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
 /// (1, -2, b'-2')
-/// >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+/// >>> db.increment("requests", ttl=60), db.increment("requests")
 /// (1, 2)
-#[core = "increment_with(key, by, ttl, options)"]
-#[since = "4"]
+#[core = "increment(key, by, api::UpdateOptions { call: options, ttl })"]
 #[discardable]
 #[rust = "by_hand"]
 fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWriteOptions) -> i64 {}
@@ -100,30 +93,27 @@ fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWri
 /// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
 /// >>> db.count("user/"), db.count()
 /// (2, 3)
-#[since = "4"]
 #[rust = "by_hand"]
 fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 
 /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be deleted. The
 /// timeout applies to each page.
 ///
-/// An empty prefix deletes every key, and fails with `Kind::InvalidArgument` unless `allow_all` is set. That
-/// includes held locks, with a warning.
+/// It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/` or `_queues/`.
+/// An empty prefix deletes all other keys, and fails with `Kind::InvalidArgument` unless `allow_all` is set.
 ///
 /// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
 /// >>> db.delete_prefix("user/"), list(db)
 /// (2, [b'visits'])
-#[since = "4"]
 #[discardable]
 #[cpp = "erase_prefix"]
 #[rust = "by_hand"]
 fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
 
-/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not atomic. The
-/// timeout applies to each page.
+/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves those of queues
+/// unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each page.
 ///
 /// An empty prefix fails with `Kind::InvalidArgument` unless `allow_all` is set.
-#[since = "10"]
 #[discardable]
 #[cpp = "erase_prefix_keeping_locks"]
 #[rust = "by_hand"]
@@ -133,7 +123,6 @@ fn delete_prefix_keeping_locks(#[swift = "_"] prefix: Prefix, allow_all: Flag, o
 /// The timeout applies to each page.
 ///
 /// An empty prefix fails with `Kind::InvalidArgument` unless `allow_all` is set.
-#[since = "13"]
 #[discardable]
 #[cpp = "erase_prefix_keeping_locks_and_jobs"]
 #[rust = "by_hand"]
@@ -145,26 +134,21 @@ fn delete_prefix_keeping_locks_and_jobs(#[swift = "_"] prefix: Prefix, allow_all
 /// segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or transaction within a group
 /// involves only its partition. The rule is permanent, and repeating it succeeds. For administrators only.
 ///
-/// `Kind::InvalidArgument` if the prefix has keys, is reserved or overlaps another rule; `Kind::Unsupported` below feature
-/// level 9.
+/// `Kind::InvalidArgument` if the prefix has keys, is reserved or overlaps another rule.
 ///
 /// >>> db.colocate("user/", segments=1)
 /// >>> db.colocations()
 /// [Colocation(prefix=b'user/', segments=1)]
-#[since = "11"]
 fn colocate(#[swift = "_"] prefix: GroupPrefix, segments: Segments, options: Timeout) {}
 
 /// Returns the rules that `colocate()` has declared, oldest first.
-#[since = "11"]
 fn colocations(options: Timeout) -> Vec<Colocation> {}
 
 // --- Queues ---
 
 /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
 ///
-/// `Kind::InvalidArgument` for a name that is empty, has a "/" or more than 200 bytes; `Kind::Unsupported` below feature
-/// level 9.
-#[since = "11"]
+/// `Kind::InvalidArgument` for a name that is empty, has a "/" or more than 200 bytes.
 #[discardable]
 #[c_result = "id"]
 #[rust = "by_hand"]
@@ -173,7 +157,6 @@ fn enqueue(#[swift = "_"] queue: QueueName, #[swift = "_"] value: Value, delay: 
 /// Adds jobs to a queue atomically and in order, and returns their ids.
 ///
 /// `Kind::TooLarge` above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
-#[since = "13"]
 #[discardable]
 #[c_result = "ids"]
 #[rust = "by_hand"]
@@ -183,7 +166,6 @@ fn enqueue_many(#[swift = "_"] queue: QueueName, #[swift = "_"] values: Values, 
 /// can be repeated after a timeout. The window starts when the job is added, and continues after it is done.
 ///
 /// `Kind::InvalidArgument` for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
-#[since = "13"]
 #[discardable]
 #[c_result = "id"]
 #[rust = "by_hand"]
@@ -198,34 +180,28 @@ fn enqueue_once(
 }
 
 /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
-#[since = "13"]
 #[rust = "by_hand"]
 fn queues(options: Timeout) -> Vec<QueueInfo> {}
 
 /// Counts the jobs of a queue, at a cost that does not depend on their number.
-#[since = "11"]
 #[rust = "by_hand"]
 fn queue_stats(#[swift = "_"] queue: QueueName, options: Timeout) -> QueueStats {}
 
 /// Returns the oldest `limit` jobs of a queue's dead-letter list. `Kind::InvalidArgument` for a limit above 1,000.
-#[since = "11"]
 #[rust = "by_hand"]
 fn dead_jobs(#[swift = "_"] queue: QueueName, limit: Limit, options: Timeout) -> Vec<DeadJob> {}
 
 /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in that list.
-#[since = "11"]
 #[discardable]
 #[rust = "by_hand"]
 fn requeue_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
 
 /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
-#[since = "13"]
 #[discardable]
 #[rust = "by_hand"]
 fn requeue_dead_jobs(#[swift = "_"] queue: QueueName, options: WriteOptions) -> u64 {}
 
 /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
-#[since = "11"]
 #[discardable]
 #[cpp = "erase_job"]
 #[rust = "by_hand"]
@@ -237,8 +213,7 @@ fn delete_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions)
 ///
 /// >>> status = db.status()
 /// >>> status.partitions, status.leaderless, status.stuck
-/// (8, 0, ())
-#[since = "1"]
+/// (1, 0, ())
 fn status() -> Status {}
 
 /// Returns the members of the cluster, as the responding node sees them. A member's state is "up", "down", "leaving" or
@@ -246,29 +221,23 @@ fn status() -> Status {}
 ///
 /// >>> [member.state for member in db.members()]
 /// ['up']
-#[since = "1"]
 fn members() -> Vec<Member> {}
 
 /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
 ///
-/// `Kind::Unsupported` if that node is too old to report them.
-///
 /// >>> ring = db.ring()
 /// >>> [load.replicas for load in ring.nodes], ring.moves
-/// ([8], ())
-#[since = "1"]
+/// ([1], ())
 fn ring() -> Ring {}
 
 /// Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes nothing. The
 /// first added node is called "new-1".
 ///
-/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would remain;
-/// `Kind::Unsupported` if the responding node is too old.
+/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would remain.
 ///
 /// >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
 /// >>> len(plan.moves)
-/// 8
-#[since = "1"]
+/// 1
 fn plan(with: Newcomers, without: NodeIds, options: Timeout) -> Plan {}
 
 /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the node's drain timeout.
@@ -277,7 +246,6 @@ fn plan(with: Newcomers, without: NodeIds, options: Timeout) -> Plan {}
 ///
 /// `Kind::InvalidArgument` for a thin client, or if the node is not ephemeral; `Kind::Timeout`, with the reason, if data
 /// remains; `Kind::Unavailable` if it is the last member.
-#[since = "14"]
 #[rust = "by_hand"]
 fn drain() {}
 
@@ -285,28 +253,24 @@ fn drain() {}
 /// committed; `ring()` shows progress. Idempotent.
 ///
 /// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` if no node would remain to hold its replicas.
-#[since = "1"]
 fn leave(#[swift = "_"] node: NodeId, options: Timeout) {}
 
 /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does nothing if it
 /// is not leaving.
 ///
-/// `Kind::NotFound` if it has already left; `Kind::Unsupported` below feature level 11.
-#[since = "12"]
+/// `Kind::NotFound` if it has already left.
 fn cancel_leave(#[swift = "_"] node: NodeId, options: Timeout) {}
 
 /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
 ///
 /// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` if it is up, has the last copy of any data, or is needed for
 /// a partition's quorum. `force` removes it anyway, and data that only it holds is lost.
-#[since = "1"]
 fn remove(#[swift = "_"] node: NodeId, force: Flag, options: Timeout) {}
 
 /// Transfers the leadership of a partition, counted from 0, to another replica. Returns once the request is committed; the
 /// transfer follows once the target has caught up.
 ///
 /// `Kind::NotFound` if there is no such partition or the node does not hold it.
-#[since = "1"]
 fn transfer(partition: PartitionId, #[swift = "to"] node: NodeId, options: Timeout) {}
 
 /// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings. Their
@@ -316,7 +280,6 @@ fn transfer(partition: PartitionId, #[swift = "to"] node: NodeId, options: Timeo
 ///
 /// >>> db.tune(moves_per_node=2, move_rate="64MiB", dead_node_timeout="5m").moves_per_node
 /// 2
-#[since = "1"]
 #[discardable]
 fn tune(change: Retune, options: Timeout) -> Tuning {}
 
@@ -326,14 +289,12 @@ fn tune(change: Retune, options: Timeout) -> Tuning {}
 /// every replica is up to date. To get an error otherwise, call `require_healthy()`.
 ///
 /// >>> problems = db.health().problems
-#[since = "9"]
 #[rust = "by_hand"]
 fn health(options: Timeout) -> Problems {}
 
 /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not count.
 ///
 /// `Kind::Unavailable`, with the problems in its message, if it is not.
-#[since = "13"]
 #[c = "health"]
 #[cpp = "health"]
 #[rust = "health"]
@@ -344,7 +305,6 @@ fn require_healthy(options: Timeout) {}
 ///
 /// >>> db.health_report().warnings[0].endswith("run at least three nodes")
 /// True
-#[since = "13"]
 fn health_report(options: Timeout) -> HealthReport {}
 
 /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be stopped: every
@@ -356,7 +316,6 @@ fn health_report(options: Timeout) -> HealthReport {}
 /// >>> verdict = db.ok_to_stop(db.status().node)
 /// >>> bool(verdict), verdict.problems[0]
 /// (False, 'the metadata group would have no quorum')
-#[since = "9"]
 #[rust = "by_hand"]
 fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 
@@ -364,7 +323,6 @@ fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 /// without it, and no two members depend on it as their only relay.
 ///
 /// `Kind::Unavailable`, with the reasons in its message, if it must not be stopped; `Kind::NotFound` for an unknown id.
-#[since = "13"]
 #[c = "ok_to_stop"]
 #[cpp = "ok_to_stop"]
 #[rust = "ok_to_stop"]
@@ -375,14 +333,12 @@ fn require_ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) {}
 /// >>> status = db.upgrade_status()
 /// >>> all(member.supported == status.level for member in status.members)
 /// True
-#[since = "9"]
 fn upgrade_status(options: Timeout) -> UpgradeStatus {}
 
 /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor open the
 /// data. Calling it again changes nothing.
 ///
 /// `Kind::InvalidArgument` while a member runs an older version; `Kind::Unavailable` while one is down.
-#[since = "2"]
 fn finalize_upgrade(options: Timeout) {}
 
 // --- Splits and the replication factor ---
@@ -390,23 +346,19 @@ fn finalize_upgrade(options: Timeout) {}
 /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's stage is
 /// "waiting", "copying" or "finishing".
 ///
-/// `Kind::Unsupported` if the responding node is too old to split.
-///
 /// >>> status = db.scaling()
 /// >>> status.roots, len(status.partitions), status.splits
-/// (8, 8, ())
-#[since = "8"]
+/// (1, 1, ())
 #[kotlin_class = "Partitions"]
 fn scaling(options: Timeout) -> ScalingStatus {}
 
 /// Changes whichever is given of the replication factor (1 to 9), automatic splitting and the split size (1 MiB to 1 TiB),
 /// and returns the resulting settings. Replicas are then added or removed one at a time; `ring()` shows progress.
 ///
-/// `Kind::InvalidArgument` for a setting out of range; `Kind::Unsupported` below feature level 6.
+/// `Kind::InvalidArgument` for a setting out of range.
 ///
 /// >>> db.rescale(replication_factor=5, split_size="2GiB")
 /// Scaling(replication_factor=5, auto_split=True, split_size=2147483648)
-#[since = "8"]
 #[discardable]
 #[kotlin_class = "Partitions"]
 fn rescale(change: Rescale, options: Timeout) -> Scaling {}
@@ -414,9 +366,7 @@ fn rescale(change: Rescale, options: Timeout) -> Scaling {}
 /// Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing if the
 /// partition has split already. Partitions cannot be merged.
 ///
-/// `Kind::NotFound` if there is no such partition; `Kind::InvalidArgument` if it cannot be split further;
-/// `Kind::Unsupported` below feature level 6.
-#[since = "8"]
+/// `Kind::NotFound` if there is no such partition; `Kind::InvalidArgument` if it cannot be split further.
 #[kotlin_class = "Partitions"]
 fn split(partition: PartitionId, options: Timeout) {}
 
@@ -425,8 +375,7 @@ fn split(partition: PartitionId, options: Timeout) {}
 ///
 /// >>> plan = db.plan_scaling(with_nodes=[distkv.Newcomer()], replication_factor=2)
 /// >>> len(plan.moves), plan.splits
-/// (8, ())
-#[since = "8"]
+/// (1, ())
 #[kotlin_class = "Partitions"]
 fn plan_scaling(with: Newcomers, without: NodeIds, change: Rescale, options: Timeout) -> ScalingPlan {}
 
@@ -436,61 +385,49 @@ fn plan_scaling(with: Newcomers, without: NodeIds, change: Rescale, options: Tim
 /// "-_.@:".
 ///
 /// All changes to users, roles and tokens fail with `Kind::PermissionDenied` unless the caller is an administrator, with
-/// `Kind::InvalidArgument` for a malformed or built-in name, with `Kind::TooLarge` at the limit of the policy's size, and
-/// with `Kind::Unsupported` before an upgrade is finalized.
-#[since = "3"]
+/// `Kind::InvalidArgument` for a malformed or built-in name, and with `Kind::TooLarge` at the limit of the policy's size.
 #[core = "change_access(api::AccessChange::AddUser { user }, options)"]
 fn add_user(#[swift = "_"] user: Text, options: Timeout) {}
 
 /// Removes a user and its tokens. `Kind::NotFound` if there is no such user.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::RemoveUser { user }, options)"]
 fn remove_user(#[swift = "_"] user: Text, options: Timeout) {}
 
 /// Creates a role without grants. Succeeds if it exists.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::AddRole { role }, options)"]
 fn add_role(#[swift = "_"] role: Text, options: Timeout) {}
 
 /// Removes a role, from its users too. `Kind::NotFound` if there is no such role.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::RemoveRole { role }, options)"]
 fn remove_role(#[swift = "_"] role: Text, options: Timeout) {}
 
 /// Gives a role to a user. The built-in role "admin" allows everything. `Kind::NotFound` if either does not exist.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::GrantRole { user, role }, options)"]
 fn grant_role(user: Text, role: Text, options: Timeout) {}
 
 /// Takes a role from a user. `Kind::NotFound` if there is no such user, or it does not have the role.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::RevokeRole { user, role }, options)"]
 fn revoke_role(user: Text, role: Text, options: Timeout) {}
 
 /// Sets a role's permission on the keys with a prefix. An empty prefix covers all keys. `Kind::NotFound` if there is no such
 /// role.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::GrantPrefix { role, prefix: prefix.into(), permission }, options)"]
 fn grant_prefix(role: Text, prefix: Prefix, permission: Permission, options: Timeout) {}
 
 /// Removes a role's grant on exactly this prefix. `Kind::NotFound` if there is no such role or grant.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::RevokePrefix { role, prefix: prefix.into() }, options)"]
 fn revoke_prefix(role: Text, prefix: Prefix, options: Timeout) {}
 
 /// Returns a new token for a user. Only its hash is stored, so it cannot be shown again. `Kind::NotFound` if there is no
 /// such user.
-#[since = "3"]
 #[core = "create_token(&user, options)"]
 #[c_result = "token"]
 fn create_token(#[swift = "_"] user: Text, options: Timeout) -> String {}
 
 /// Revokes the token "dkv_ID_SECRET", given its ID from `access_list()` or the whole token. `Kind::NotFound` if there is no
 /// such token.
-#[since = "3"]
 #[core = "change_access(api::AccessChange::RevokeToken { id }, options)"]
 fn revoke_token(#[swift = "_"] id: Text, options: Timeout) {}
 
 /// Returns all users and roles. Tokens are listed by id. For administrators only.
-#[since = "3"]
 fn access_list(options: Timeout) -> AccessList {}

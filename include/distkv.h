@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 14
+#define DISTKV_API_VERSION 15
 
 /**
  * No error.
@@ -426,14 +426,14 @@ extern "C" {
 #endif // __cplusplus
 
 /**
- * The version of the library, such as "0.1.0". The string is static; do not free it. This function will never
+ * The version of the library, such as "0.5.0". The string is static; do not free it. This function will never
  * change. Thread-safe.
  */
 const char *distkv_version(void);
 
 /**
  * Creates an application error for a distkv_transaction_body or distkv_worker_handler to return. It is neither
- * retryable nor maybe applied. Since API version 4.
+ * retryable nor maybe applied.
  *
  * @param code    A negative number. The library never uses those.
  * @param message UTF-8, NUL-terminated. Copied.
@@ -467,7 +467,7 @@ uint64_t distkv_error_revision(const distkv_error *error);
 
 /**
  * The index of the check that failed, for DISTKV_CONFLICT from distkv_client_commit; -1 for all other errors and
- * if `error` is NULL. Thread-safe. Since API version 4.
+ * if `error` is NULL. Thread-safe.
  */
 int64_t distkv_error_failed_check(const distkv_error *error);
 
@@ -524,9 +524,9 @@ distkv_options *distkv_options_new(void);
 void distkv_options_free(distkv_options *options);
 
 /**
- * Sets a node or client option by name, replacing any earlier value. Since API version 2.
+ * Sets a node or client option by name, replacing any earlier value.
  *
- * @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
+ * @param name  A key of the `distkv serve` config file, such as "memory_limit". For a
  *              client: "secret", "secret_file", the "tls_" settings, "token", "cluster_name", or "timeout", which
  *              applies to opening it and becomes the default for its operations.
  * @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
@@ -558,7 +558,7 @@ distkv_error *distkv_options_set_advertise(distkv_options *options,
 
 /**
  * Node: the directory for its identity, log and data. Default: none; data is kept in memory and lost when
- * the node stops. The path is copied and need not be UTF-8.
+ * the node stops, which a cluster member must confirm with the option "in_memory". The path is copied and need not be UTF-8.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -707,7 +707,7 @@ distkv_error *distkv_options_set_timeout_ms(distkv_options *options,
 
 /**
  * Node: create a cluster once this many nodes are up, every address to join answers, and none belongs to a
- * cluster. Give all nodes the same value and addresses. Default: not set. Since API version 2.
+ * cluster. Give all nodes the same value and addresses. Default: not set.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -724,7 +724,7 @@ distkv_error *distkv_options_set_bootstrap(distkv_options *options,
 
 /**
  * Node: the number of partitions at bootstrap, a power of two from 1 to 4096. Setting it turns automatic splits
- * off in a new cluster. Default: 8 for a new cluster, otherwise the cluster's value.
+ * off in a new cluster. Default: auto for a new cluster, otherwise the cluster's value.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -750,13 +750,11 @@ distkv_error *distkv_options_set_vnodes(distkv_options *options,
                                         uint32_t vnodes);
 
 /**
- * Node: the feature level of a new cluster; a lower one lets older versions join. Default: the highest
- * supported. Since API version 2.
+ * Node: the feature level of a new cluster. 19 by default; 18 admits nodes of 0.4.0.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
-distkv_error *distkv_options_set_feature_level(distkv_options *options,
-                                               uint32_t level);
+distkv_error *distkv_options_set_feature_level(distkv_options *options, uint32_t level);
 
 /**
  * Call: a put or delete is done only if the key has this revision; an absent key has revision 0. Otherwise it
@@ -904,7 +902,7 @@ distkv_error *distkv_node_cluster(const distkv_node *node, const char **cluster)
 distkv_error *distkv_node_address(const distkv_node *node, const char **address);
 
 /**
- * The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated. Since API version 3.
+ * The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated.
  *
  * @param address Receives the text, or NULL without the option "http_listen". It belongs to the node and is
  *                valid until distkv_node_free.
@@ -914,15 +912,14 @@ distkv_error *distkv_node_http_address(const distkv_node *node,
                                        const char **address);
 
 /**
- * Returns the node's metrics in the Prometheus text format, with or without "http_listen". Since API version 3.
+ * Returns the node's metrics in the Prometheus text format, with or without "http_listen".
  *
  * @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
  * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
  */
-distkv_error *distkv_node_metrics(const distkv_node *node,
-                                  distkv_bytes **text);
+distkv_error *distkv_node_metrics(const distkv_node *node, distkv_bytes **text);
 
 /**
  * Asynchronous form of distkv_node_metrics.
@@ -945,7 +942,7 @@ distkv_error *distkv_node_client(const distkv_node *node,
 /**
  * Moves the replicas and the vote of an ephemeral node to other members, and blocks for up to "drain_timeout". Call
  * it when the program is told to stop, but not in a signal handler. The node's clients keep working, and it gets no
- * data until it is closed. Idempotent. Since API version 14.
+ * data until it is closed. Idempotent.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT (it is not ephemeral), DISTKV_TIMEOUT (with the reason; the drain
  * continues), DISTKV_UNAVAILABLE (it is the last member), DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
@@ -954,7 +951,7 @@ distkv_error *distkv_node_client(const distkv_node *node,
 distkv_error *distkv_node_drain(const distkv_node *node);
 
 /**
- * Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait. Since API version 14.
+ * Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -1014,7 +1011,7 @@ distkv_error *distkv_node_close(const distkv_node *node);
 
 /**
  * Frees a node, and closes it first if it is still open, as distkv_node_close would; shutdown errors are
- * discarded. NULL does nothing; neither does a node created before a fork, in the child. No other thread may be
+ * printed. NULL does nothing; neither does a node created before a fork, in the child. No other thread may be
  * using the handle.
  */
 void distkv_node_free(distkv_node *node);
@@ -1068,8 +1065,8 @@ distkv_error *distkv_future_get_client(const distkv_future *future,
  * @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
  * DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
  * DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL. Nothing is written with DISTKV_CONFLICT (the key does
- * not have the revision if_revision, or the lock of the fence is lost), DISTKV_NOT_FOUND (the lease has ended) and
- * DISTKV_UNSUPPORTED (a TTL, lease or fence below feature level 4). Thread-safe.
+ * not have the revision if_revision, or the lock of the fence is lost) and DISTKV_NOT_FOUND (the lease has ended).
+ * Thread-safe.
  */
 distkv_error *distkv_client_put(const distkv_client *client,
                                 distkv_slice key,
@@ -1153,7 +1150,8 @@ distkv_future *distkv_client_delete_async(const distkv_client *client,
  * Only a client from distkv_client_open_store also closes its node, and returns the result of distkv_node_close.
  * Inside a callback it stays open and returns DISTKV_WOULD_DEADLOCK.
  *
- * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, or in the last process of a shared store the result of
+ * distkv_node_close. Thread-safe.
  */
 distkv_error *distkv_client_close(const distkv_client *client);
 
@@ -1179,7 +1177,7 @@ void distkv_update_put(distkv_update *update,
  * @param key       1 byte to 16 KiB. Borrowed for the call.
  * @param change    The function. It is called on the calling thread, and may use the client itself.
  * @param user_data Passed to it. May be NULL.
- * @param options   Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+ * @param options   Call options (timeout, ttl or keep_ttl), NULL for the client's defaults.
  *                  Read during the call only.
  * @param revision  Receives the revision of the new value; 0 if the function set none, and on failure. May be
  *                  NULL.
@@ -1240,8 +1238,8 @@ distkv_error *distkv_client_scan(const distkv_client *client,
  *                 NULL.
  * @param revision Receives the revision that wrote the value, 0 if there is none. May be NULL.
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_OVERLOADED,
- * DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION, DISTKV_UNSUPPORTED
- * (the node runs an older version), DISTKV_INTERNAL. After a failure it may be called again, and resumes at the
+ * DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION,
+ * DISTKV_INTERNAL. After a failure it may be called again, and resumes at the
  * same position. For one thread at a time; others wait.
  */
 distkv_error *distkv_scan_next(const distkv_scan *scan,
@@ -1286,7 +1284,7 @@ void distkv_scan_free(distkv_scan *scan);
 
 /**
  * Opens a store in a directory: a node in this process, and a client over it. Closing or freeing the client stops
- * the node. Unless the listen address is set, the node serves only this OS user. Since API version 9.
+ * the node. Without TLS, on loopback it serves only this OS user and root.
  *
  * @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
  *                 for the call.
@@ -1299,7 +1297,7 @@ distkv_error *distkv_client_open_store(const char *data_dir,
                                        distkv_client **client);
 
 /**
- * Asynchronous form of distkv_client_open_store, with the same arguments. Since API version 9.
+ * Asynchronous form of distkv_client_open_store, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
  */
@@ -1307,8 +1305,8 @@ distkv_future *distkv_client_open_store_async(const char *data_dir, const distkv
 
 /**
  * Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One
- * of them runs the node, and another takes over when that one closes its client or dies. Unless the listen
- * address is set, the node serves only this OS user. Since API version 7.
+ * of them runs the node, and another takes over when that one closes its client or dies. Without TLS, on
+ * loopback it serves only this OS user and root.
  *
  * @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
  *                 for the call.
@@ -1323,7 +1321,7 @@ distkv_error *distkv_client_open_shared(const char *data_dir,
                                         distkv_client **client);
 
 /**
- * Asynchronous form of distkv_client_open_shared, with the same arguments. Since API version 7.
+ * Asynchronous form of distkv_client_open_shared, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
  */
@@ -1347,8 +1345,8 @@ distkv_error *distkv_answers_error(const distkv_answers *answers,
                                    size_t index);
 
 /**
- * Fails unless every key was read or changed. A multi-key call returns NULL even if it has failed for all keys, so
- * call this or distkv_answers_error afterwards. Since API version 14.
+ * Fails unless every key was read or changed. Only a call with distkv_options_set_by_partition can succeed for
+ * some keys and fail for others; it then returns NULL, so call this or distkv_answers_error afterwards.
  *
  * @return NULL, or a new error for the first failed result. If other writes may have been applied, it says so, and a
  * retryable one becomes DISTKV_TIMEOUT. DISTKV_INVALID_ARGUMENT if `answers` is NULL. Thread-safe.
@@ -1402,7 +1400,7 @@ int distkv_answers_consistency(const distkv_answers *answers,
 void distkv_answers_free(distkv_answers *answers);
 
 /**
- * Reads many keys. Keys of one root partition are read from one point-in-time view, up to 4 MiB; see
+ * Reads many keys. They are read at one instant, unless the read is stale or has
  * distkv_options_set_by_partition. Absent and duplicate keys are allowed.
  *
  * @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
@@ -1411,11 +1409,8 @@ void distkv_answers_free(distkv_answers *answers);
  * @param options Call options (timeout, consistency, prefer, by_partition), NULL for the client's defaults. Read
  *                during the call only.
  * @param answers Receives one result per key, in order, NULL on failure. Free it with distkv_answers_free.
- *                distkv_answers_error returns per-key errors, including DISTKV_TOO_LARGE for values that would
- *                take the total above 256 MiB.
- * @return NULL, or, with nothing read, DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the
- * options), DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
- * DISTKV_CANCELLED, DISTKV_UNAVAILABLE, DISTKV_INTERNAL. Thread-safe.
+ * @return NULL; DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the options), DISTKV_TOO_LARGE
+ * (also for more than 256 MiB of values), or as distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_get_many(const distkv_client *client,
                                      const distkv_slice *keys,
@@ -1436,7 +1431,7 @@ distkv_future *distkv_client_get_many_async(const distkv_client *client,
 
 /**
  * Sets the values of many keys, and blocks until each write is committed by a quorum. Equivalent to
- * distkv_client_batch with only puts. Since API version 10, a ttl, lease or keep_ttl in the options applies to every key.
+ * distkv_client_batch with only puts. A ttl, lease or keep_ttl in the options applies to every key.
  *
  * @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
  *                call. May be NULL if `count` is 0.
@@ -1444,8 +1439,7 @@ distkv_future *distkv_client_get_many_async(const distkv_client *client,
  * @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
  * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
- *                revision of its value, distkv_answers_error its error. distkv_answers_check fails if any
- *                has one. Free it with distkv_answers_free.
+ *                revision of its value. Free it with distkv_answers_free.
  * @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
  */
 distkv_error *distkv_client_put_many(const distkv_client *client,
@@ -1499,20 +1493,17 @@ distkv_error *distkv_batch_delete(distkv_batch *batch, distkv_slice key);
 void distkv_batch_free(distkv_batch *batch);
 
 /**
- * Applies a batch, and blocks until each change is committed by a quorum. Changes within one root partition are
- * applied atomically and in order; see distkv_options_set_by_partition. A batch is not atomic across root
- * partitions. Conditions, TTLs, leases and fences need distkv_client_commit.
+ * Applies a batch, and blocks until each change is committed by a quorum. The changes are applied in order, all
+ * or none, unless the call has distkv_options_set_by_partition. Conditions, TTLs, leases and fences need distkv_client_commit.
  *
  * @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
  *                to, sent again, or freed.
  * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
- *                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
- *                any error. distkv_answers_check fails if any has one. Free it with distkv_answers_free.
- * @return NULL, or, with nothing changed, DISTKV_INVALID_ARGUMENT (such as if_revision among the options),
- * DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_UNAVAILABLE;
- * or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED, DISTKV_INTERNAL.
- * Thread-safe.
+ *                revision of a put, distkv_answers_existed whether a deleted key existed. Free it
+ *                with distkv_answers_free.
+ * @return NULL; DISTKV_INVALID_ARGUMENT (such as if_revision among the options), DISTKV_TOO_LARGE, or as
+ * distkv_client_put. Thread-safe.
  */
 distkv_error *distkv_client_batch(const distkv_client *client,
                                   const distkv_batch *batch,
@@ -1530,8 +1521,7 @@ distkv_future *distkv_client_batch_async(const distkv_client *client,
 
 /**
  * Runs a function in a transaction and commits its writes atomically. After a conflict it runs the function
- * again, until the timeout. For an asynchronous transaction, use distkv_client_begin_transaction. Since API
- * version 4.
+ * again, until the timeout. For an asynchronous transaction, use distkv_client_begin_transaction.
  *
  * @param body      The function. It is called on the calling thread.
  * @param user_data Passed to it. May be NULL.
@@ -1546,7 +1536,7 @@ distkv_error *distkv_transact(const distkv_client *client,
 
 /**
  * Begins the first attempt of a transaction whose retry loop the caller runs. End it with
- * distkv_transaction_commit or distkv_transaction_abort. Does not block. Since API version 4.
+ * distkv_transaction_commit or distkv_transaction_abort. Does not block.
  *
  * @param options     Call options (timeout, which covers all attempts), NULL for the client's defaults. Read
  *                    during the call only.
@@ -1559,7 +1549,7 @@ distkv_error *distkv_client_begin_transaction(const distkv_client *client,
                                               distkv_transaction **transaction);
 
 /**
- * Reads a key in a transaction. An absent key is not an error. Since API version 4.
+ * Reads a key in a transaction. An absent key is not an error.
  *
  * @param key   1 byte to 16 KiB. Borrowed for the call.
  * @param found Receives whether the key has a value, false on failure. May be NULL.
@@ -1574,7 +1564,7 @@ distkv_error *distkv_transaction_get(const distkv_transaction *transaction,
                                      distkv_bytes **value);
 
 /**
- * Asynchronous form of distkv_transaction_get, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_transaction_get, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_value returns its result, with revision 0. Thread-safe.
  */
@@ -1582,7 +1572,7 @@ distkv_future *distkv_transaction_get_async(const distkv_transaction *transactio
                                             distkv_slice key);
 
 /**
- * Reads many keys in a transaction. Since API version 4.
+ * Reads many keys in a transaction.
  *
  * @param keys    `count` keys, each 1 byte to 16 KiB. Borrowed for the call. May be NULL if `count` is 0.
  * @param count   How many keys: 0 to 10,000.
@@ -1596,7 +1586,7 @@ distkv_error *distkv_transaction_get_many(const distkv_transaction *transaction,
                                           distkv_answers **answers);
 
 /**
- * Asynchronous form of distkv_transaction_get_many, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_transaction_get_many, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
  */
@@ -1606,7 +1596,7 @@ distkv_future *distkv_transaction_get_many_async(const distkv_transaction *trans
 
 /**
  * Reads a whole key range in a transaction. The commit conflicts if a key in the part that was read has been
- * added, changed or deleted since. Since API version 4.
+ * added, changed or deleted since.
  *
  * @param options The scan's settings (prefix, start, end, reverse, limit, keys_only), NULL for all keys. Read
  *                during the call only.
@@ -1619,7 +1609,7 @@ distkv_error *distkv_transaction_scan(const distkv_transaction *transaction,
                                       distkv_answers **answers);
 
 /**
- * Asynchronous form of distkv_transaction_scan, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_transaction_scan, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
  */
@@ -1627,7 +1617,7 @@ distkv_future *distkv_transaction_scan_async(const distkv_transaction *transacti
                                              const distkv_options *options);
 
 /**
- * Buffers a put until the commit. Does not block. Since API version 4.
+ * Buffers a put until the commit. Does not block.
  *
  * @param key   1 byte to 16 KiB. Copied.
  * @param value 0 bytes to 8 MiB. Copied.
@@ -1639,7 +1629,7 @@ distkv_error *distkv_transaction_put(const distkv_transaction *transaction,
                                      distkv_slice value);
 
 /**
- * Buffers a delete until the commit. Does not block. Since API version 4.
+ * Buffers a delete until the commit. Does not block.
  *
  * @param key 1 byte to 16 KiB. Copied.
  * @return As distkv_transaction_put.
@@ -1647,19 +1637,17 @@ distkv_error *distkv_transaction_put(const distkv_transaction *transaction,
 distkv_error *distkv_transaction_delete(const distkv_transaction *transaction, distkv_slice key);
 
 /**
- * Commits a transaction from distkv_client_begin_transaction. The handle must still be freed. Since API version 4.
+ * Commits a transaction from distkv_client_begin_transaction. The handle must still be freed.
  *
  * @param next Receives NULL if the transaction committed, and on failure. After a conflict it receives the next
  *             attempt: repeat the reads and writes on it, and free it with distkv_transaction_free.
- * @return As distkv_client_put; DISTKV_CONFLICT if conflicts last until the timeout; DISTKV_UNSUPPORTED below
- * feature level 3; the error of an earlier failed write. Thread-safe.
+ * @return As distkv_client_put; DISTKV_CONFLICT if conflicts last until the timeout; the error of an earlier failed write. Thread-safe.
  */
 distkv_error *distkv_transaction_commit(const distkv_transaction *transaction,
                                         distkv_transaction **next);
 
 /**
- * Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes. Since
- * API version 4.
+ * Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
  */
@@ -1668,7 +1656,6 @@ distkv_future *distkv_transaction_commit_async(const distkv_transaction *transac
 /**
  * Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were
  * consistent. Call it before acting on a failure that depends on those reads. The handle must still be freed.
- * Since API version 4.
  *
  * @param next Receives NULL if the reads were consistent, and on failure. Otherwise it receives the next attempt,
  *             as from distkv_transaction_commit.
@@ -1678,8 +1665,7 @@ distkv_error *distkv_transaction_abort(const distkv_transaction *transaction,
                                        distkv_transaction **next);
 
 /**
- * Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes. Since
- * API version 4.
+ * Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
  */
@@ -1687,7 +1673,7 @@ distkv_future *distkv_transaction_abort_async(const distkv_transaction *transact
 
 /**
  * Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
- * is complete. Since API version 4.
+ * is complete.
  *
  * @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
  * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -1698,18 +1684,17 @@ distkv_error *distkv_future_get_transaction(const distkv_future *future,
 
 /**
  * Frees a transaction without blocking. If no commit was started, nothing is written. NULL does nothing; neither
- * does a transaction created before a fork, in the child. No other thread may be using the handle. Since API
- * version 4.
+ * does a transaction created before a fork, in the child. No other thread may be using the handle.
  */
 void distkv_transaction_free(distkv_transaction *transaction);
 
 /**
- * Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe. Since API version 4.
+ * Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe.
  */
 distkv_checks *distkv_checks_new(void);
 
 /**
- * Adds a check that a key has a revision. Since API version 4.
+ * Adds a check that a key has a revision.
  *
  * @param key      1 byte to 16 KiB. Copied.
  * @param revision The expected revision; 0 for an absent key.
@@ -1721,7 +1706,7 @@ distkv_error *distkv_checks_revision(distkv_checks *checks,
                                      uint64_t revision);
 
 /**
- * Adds a check that a key is absent. Since API version 4.
+ * Adds a check that a key is absent.
  *
  * @param key 1 byte to 16 KiB. Copied.
  * @return As distkv_checks_revision.
@@ -1729,8 +1714,7 @@ distkv_error *distkv_checks_revision(distkv_checks *checks,
 distkv_error *distkv_checks_absent(distkv_checks *checks, distkv_slice key);
 
 /**
- * Adds a check that a range holds no keys except those that revision checks of the same commit name. Since API
- * version 4.
+ * Adds a check that a range holds no keys except those that revision checks of the same commit name.
  *
  * @param start Inclusive, at most 16 KiB, empty for unbounded. Copied.
  * @param end   Exclusive, at most 16 KiB, empty for unbounded. Copied.
@@ -1741,7 +1725,7 @@ distkv_error *distkv_checks_range(distkv_checks *checks,
                                   distkv_slice end);
 
 /**
- * Adds a range check for all keys with a prefix. Since API version 4.
+ * Adds a range check for all keys with a prefix.
  *
  * @param prefix At most 16 KiB, empty for all keys. Copied.
  * @return As distkv_checks_revision.
@@ -1749,19 +1733,19 @@ distkv_error *distkv_checks_range(distkv_checks *checks,
 distkv_error *distkv_checks_prefix(distkv_checks *checks, distkv_slice prefix);
 
 /**
- * Frees a list of checks. NULL does nothing. No other thread may be using it. Since API version 4.
+ * Frees a list of checks. NULL does nothing. No other thread may be using it.
  */
 void distkv_checks_free(distkv_checks *checks);
 
 /**
- * Applies all writes atomically, across partitions, if all checks hold. Since API version 4.
+ * Applies all writes atomically, across partitions, if all checks hold.
  *
  * @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
  * @param writes  The puts and deletes; there may be none. Read during the call only.
  * @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
  *                failure. Free it with distkv_answers_free. May be NULL.
- * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 3; DISTKV_CONFLICT if a check fails, in
+ * @return As distkv_client_put; DISTKV_CONFLICT if a check fails, in
  * which case nothing is written and distkv_error_failed_check has its index. Thread-safe.
  */
 distkv_error *distkv_client_commit(const distkv_client *client,
@@ -1771,7 +1755,7 @@ distkv_error *distkv_client_commit(const distkv_client *client,
                                    distkv_answers **answers);
 
 /**
- * Asynchronous form of distkv_client_commit, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_client_commit, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
  */
@@ -1784,7 +1768,7 @@ distkv_future *distkv_client_commit_async(const distkv_client *client,
  * Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
  * validates it, and rejects it together with a lease. So do distkv_client_put_many and distkv_client_update. An increment
  * sets the TTL only if the key has no expiry. Other calls that write values return
- * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
+ * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before.
  *
  * Worker: how long a claim outlasts a worker that has crashed; at least 100. Default: 30 s.
  *
@@ -1795,7 +1779,7 @@ distkv_error *distkv_options_set_ttl_ms(distkv_options *options,
 
 /**
  * Like distkv_batch_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Only
- * distkv_client_commit accepts such a batch, and it validates the TTL. Since API version 5.
+ * distkv_client_commit accepts such a batch, and it validates the TTL.
  *
  * @return As distkv_batch_put.
  */
@@ -1805,8 +1789,7 @@ distkv_error *distkv_batch_put_ttl(distkv_batch *batch,
                                    uint64_t ttl_ms);
 
 /**
- * Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Since API
- * version 5.
+ * Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit.
  *
  * @return As distkv_transaction_put.
  */
@@ -1817,8 +1800,7 @@ distkv_error *distkv_transaction_put_ttl(const distkv_transaction *transaction,
 
 /**
  * Call: whether the key of a put, put_many, update or increment keeps its TTL or lease, or becomes permanent. Keeping
- * needs feature level 8, and cannot be combined with a TTL or lease. Default: it becomes permanent, and the client
- * logs a warning the first time that an update or increment removes an expiry. Since API version 10.
+ * cannot be combined with a TTL or lease. Default: true for an update or increment without a TTL, otherwise false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -1826,8 +1808,7 @@ distkv_error *distkv_options_set_keep_ttl(distkv_options *options,
                                           bool keep_ttl);
 
 /**
- * Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch. Since
- * API version 10.
+ * Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch.
  *
  * @return As distkv_batch_put.
  */
@@ -1836,7 +1817,7 @@ distkv_error *distkv_batch_put_keep_ttl(distkv_batch *batch,
                                         distkv_slice value);
 
 /**
- * Like distkv_transaction_put, for a key that keeps its TTL or lease. Since API version 10.
+ * Like distkv_transaction_put, for a key that keeps its TTL or lease.
  *
  * @return As distkv_transaction_put.
  */
@@ -1846,7 +1827,7 @@ distkv_error *distkv_transaction_put_keep_ttl(const distkv_transaction *transact
 
 /**
  * Reads an integer, and buffers its sum with `by`; see distkv_client_increment. The key keeps its TTL or lease unless
- * keep_ttl is false. After a failure the commit fails too. Since API version 10.
+ * keep_ttl is false. After a failure the commit fails too.
  *
  * @param key     1 byte to 16 KiB. Borrowed for the call.
  * @param options Call options (ttl or keep_ttl), or NULL. Read during the call only.
@@ -1860,7 +1841,8 @@ distkv_error *distkv_transaction_increment(const distkv_transaction *transaction
                                            int64_t *value);
 
 /**
- * Asynchronous form of distkv_transaction_increment. It must complete before the commit. Since API version 10.
+ * Asynchronous form of distkv_transaction_increment. If it has not completed before the commit, or was
+ * cancelled, the commit returns DISTKV_INVALID_ARGUMENT and writes nothing.
  *
  * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
  */
@@ -1870,7 +1852,7 @@ distkv_future *distkv_transaction_increment_async(const distkv_transaction *tran
                                                   const distkv_options *options);
 
 /**
- * Reads the time until a key expires. An absent key is not an error. Since API version 5.
+ * Reads the time until a key expires. An absent key is not an error.
  *
  * @param key          1 byte to 16 KiB. Borrowed for the call.
  * @param options      Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1879,7 +1861,7 @@ distkv_future *distkv_transaction_increment_async(const distkv_transaction *tran
  *                     if it is absent and on failure. May be NULL.
  * @param leased       Receives whether the key is attached to a lease, false on failure. May be NULL.
  * @param revision     Receives the key's revision, 0 if it is absent and on failure. May be NULL.
- * @return As distkv_client_get; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ * @return As distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_ttl(const distkv_client *client,
                                 distkv_slice key,
@@ -1890,7 +1872,7 @@ distkv_error *distkv_client_ttl(const distkv_client *client,
                                 uint64_t *revision);
 
 /**
- * Asynchronous form of distkv_client_ttl, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_ttl, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_ttl returns its result. Thread-safe.
  */
@@ -1900,7 +1882,7 @@ distkv_future *distkv_client_ttl_async(const distkv_client *client,
 
 /**
  * Takes the result of distkv_client_ttl_async. Blocks until the future is complete. The outputs are those of
- * distkv_client_ttl. Since API version 5.
+ * distkv_client_ttl.
  *
  * @return As distkv_client_ttl; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
  */
@@ -1912,13 +1894,13 @@ distkv_error *distkv_future_get_ttl(const distkv_future *future,
 
 /**
  * Sets or renews the TTL of a key. Its value and revision stay, and watches get no event. An absent key is not an
- * error. Since API version 5.
+ * error.
  *
  * @param key     1 byte to 16 KiB. Borrowed for the call.
  * @param ttl_ms  Milliseconds from now, from 1 to 100 years.
  * @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call only.
  * @param existed Receives whether the key exists, false on failure. May be NULL.
- * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ * @return As distkv_client_put. Thread-safe.
  */
 distkv_error *distkv_client_set_ttl(const distkv_client *client,
                                     distkv_slice key,
@@ -1927,7 +1909,7 @@ distkv_error *distkv_client_set_ttl(const distkv_client *client,
                                     bool *existed);
 
 /**
- * Asynchronous form of distkv_client_set_ttl, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_set_ttl, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
  */
@@ -1937,8 +1919,7 @@ distkv_future *distkv_client_set_ttl_async(const distkv_client *client,
                                            const distkv_options *options);
 
 /**
- * Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl. Since
- * API version 5.
+ * Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl.
  *
  * @return As distkv_client_set_ttl.
  */
@@ -1948,7 +1929,7 @@ distkv_error *distkv_client_clear_ttl(const distkv_client *client,
                                       bool *existed);
 
 /**
- * Asynchronous form of distkv_client_clear_ttl, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_clear_ttl, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
  */
@@ -1957,12 +1938,12 @@ distkv_future *distkv_client_clear_ttl_async(const distkv_client *client,
                                              const distkv_options *options);
 
 /**
- * Creates a lease. Since API version 5.
+ * Creates a lease.
  *
  * @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
  * @param options Options (timeout, manual renewal), NULL for the defaults. Read during the call only.
  * @param lease   Receives the lease, NULL on failure. Free it with distkv_lease_free, before the client.
- * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ * @return As distkv_client_put. Thread-safe.
  */
 distkv_error *distkv_client_lease(const distkv_client *client,
                                   uint64_t ttl_ms,
@@ -1970,7 +1951,7 @@ distkv_error *distkv_client_lease(const distkv_client *client,
                                   distkv_lease **lease);
 
 /**
- * Asynchronous form of distkv_client_lease, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_lease, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_lease returns its result. Thread-safe.
  */
@@ -1980,7 +1961,7 @@ distkv_future *distkv_client_lease_async(const distkv_client *client,
 
 /**
  * Takes the result of distkv_client_lease_async. Blocks until the future is complete. A lease that is never taken
- * is revoked in the background when the future is freed. Since API version 5.
+ * is revoked in the background when the future is freed.
  *
  * @param lease Receives the lease, NULL on failure. Free it with distkv_lease_free.
  * @return As distkv_client_lease; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -1989,21 +1970,19 @@ distkv_error *distkv_future_get_lease(const distkv_future *future,
                                       distkv_lease **lease);
 
 /**
- * Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe. Since API
- * version 5.
+ * Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe.
  */
 uint64_t distkv_lease_id(const distkv_lease *lease);
 
 /**
- * Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe. Since API
- * version 5.
+ * Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe.
  */
 uint64_t distkv_lease_ttl_ms(const distkv_lease *lease);
 
 /**
  * Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
  * DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. So does distkv_client_put_many; other calls that
- * write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
+ * write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2012,7 +1991,7 @@ distkv_error *distkv_options_set_lease(distkv_options *options,
 
 /**
  * Like distkv_batch_put, and attaches the key to a lease. Only distkv_client_commit accepts such a batch; it
- * returns DISTKV_NOT_FOUND if the lease has ended. Since API version 5.
+ * returns DISTKV_NOT_FOUND if the lease has ended.
  *
  * @return As distkv_batch_put.
  */
@@ -2023,7 +2002,7 @@ distkv_error *distkv_batch_put_lease(distkv_batch *batch,
 
 /**
  * Like distkv_transaction_put, and attaches the key to a lease. The commit returns DISTKV_NOT_FOUND if the lease
- * has ended. Since API version 5.
+ * has ended.
  *
  * @return As distkv_transaction_put.
  */
@@ -2035,12 +2014,12 @@ distkv_error *distkv_transaction_put_lease(const distkv_transaction *transaction
 /**
  * Returns whether a lease may have ended: no renewal was confirmed for a whole TTL, it was revoked, or its client
  * was closed. Once true, it stays true. true also if `lease` is NULL, and in a forked child. Never blocks.
- * Thread-safe. Since API version 5.
+ * Thread-safe.
  */
 bool distkv_lease_is_lost(const distkv_lease *lease);
 
 /**
- * Blocks until distkv_lease_is_lost is true. Since API version 5.
+ * Blocks until distkv_lease_is_lost is true.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
  * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -2049,22 +2028,21 @@ bool distkv_lease_is_lost(const distkv_lease *lease);
 distkv_error *distkv_lease_wait_lost(const distkv_lease *lease, uint32_t timeout_ms, bool *lost);
 
 /**
- * Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
- * version 5.
+ * Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_lease_wait_lost_async(const distkv_lease *lease);
 
 /**
- * Restarts the TTL of a lease; see distkv_options_set_manual_renewal. Since API version 10.
+ * Restarts the TTL of a lease; see distkv_options_set_manual_renewal.
  *
  * @return As distkv_client_put; DISTKV_NOT_FOUND if the lease may have been lost.
  */
 distkv_error *distkv_lease_renew(const distkv_lease *lease);
 
 /**
- * Asynchronous form of distkv_lease_renew. Since API version 10.
+ * Asynchronous form of distkv_lease_renew.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2072,15 +2050,14 @@ distkv_future *distkv_lease_renew_async(const distkv_lease *lease);
 
 /**
  * Ends a lease, and blocks until its keys are deleted. The handle must still be freed. Revoking twice is not an
- * error. Since API version 5.
+ * error.
  *
  * @return As distkv_client_put.
  */
 distkv_error *distkv_lease_revoke(const distkv_lease *lease);
 
 /**
- * Asynchronous form of distkv_lease_revoke. The lease may be freed before the future completes. Since API
- * version 5.
+ * Asynchronous form of distkv_lease_revoke. The lease may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2088,7 +2065,7 @@ distkv_future *distkv_lease_revoke_async(const distkv_lease *lease);
 
 /**
  * Ends the lease with this id, which any process may have created, and blocks until its keys are deleted. A lease
- * that has already ended is not an error. Since API version 5.
+ * that has already ended is not an error.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @return As distkv_client_lease.
@@ -2098,7 +2075,7 @@ distkv_error *distkv_client_revoke_lease(const distkv_client *client,
                                          const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_revoke_lease, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_revoke_lease, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2110,18 +2087,18 @@ distkv_future *distkv_client_revoke_lease_async(const distkv_client *client,
  * Frees a lease. Unless distkv_lease_revoke or its asynchronous form was called, it revokes the lease first and
  * blocks for up to the client's timeout; inside a callback it revokes in the background. If that fails, the lease
  * expires. NULL does nothing; neither does a lease created before a fork, in the child. No other thread may be
- * using the handle. Since API version 5.
+ * using the handle.
  */
 void distkv_lease_free(distkv_lease *lease);
 
 /**
- * Acquires a lock, and blocks while another holder has it. Locks are not reentrant. Since API version 5.
+ * Acquires a lock, and blocks while another holder has it. Locks are not reentrant.
  *
  * @param name    The lock is stored in the key "_locks/NAME". Borrowed for the call.
  * @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
  * @param wait_ms Maximum wait in milliseconds; 0 for no limit. distkv_client_try_lock does not wait.
  * @param lock    Receives the lock, NULL on failure. Free it with distkv_lock_free, before the client.
- * @return As distkv_client_put; DISTKV_CONFLICT if the wait timed out; DISTKV_UNSUPPORTED below feature level 4.
+ * @return As distkv_client_put; DISTKV_CONFLICT if the wait timed out.
  * Thread-safe.
  */
 distkv_error *distkv_client_lock(const distkv_client *client,
@@ -2132,7 +2109,7 @@ distkv_error *distkv_client_lock(const distkv_client *client,
 
 /**
  * Asynchronous form of distkv_client_lock, with the same arguments. Cancel the future to stop waiting; freeing it
- * does not. Since API version 5.
+ * does not.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2142,7 +2119,7 @@ distkv_future *distkv_client_lock_async(const distkv_client *client,
                                         uint32_t wait_ms);
 
 /**
- * Like distkv_client_lock, with options. Since API version 10.
+ * Like distkv_client_lock, with options.
  *
  * @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
  * @return As distkv_client_lock.
@@ -2155,7 +2132,7 @@ distkv_error *distkv_client_lock_with(const distkv_client *client,
                                       distkv_lock **lock);
 
 /**
- * Asynchronous form of distkv_client_lock_with, with the same arguments. Since API version 10.
+ * Asynchronous form of distkv_client_lock_with, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2166,11 +2143,11 @@ distkv_future *distkv_client_lock_with_async(const distkv_client *client,
                                              const distkv_options *options);
 
 /**
- * Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock. Since API version 5.
+ * Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock.
  *
  * @param lock Receives the lock; NULL if another holder has it, which is not an error, and on failure. Free it with
  *             distkv_lock_free, before the client.
- * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ * @return As distkv_client_put. Thread-safe.
  */
 distkv_error *distkv_client_try_lock(const distkv_client *client,
                                      distkv_slice name,
@@ -2178,7 +2155,7 @@ distkv_error *distkv_client_try_lock(const distkv_client *client,
                                      distkv_lock **lock);
 
 /**
- * Asynchronous form of distkv_client_try_lock, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_try_lock, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2187,7 +2164,7 @@ distkv_future *distkv_client_try_lock_async(const distkv_client *client,
                                             uint64_t ttl_ms);
 
 /**
- * Like distkv_client_try_lock, with options. Since API version 10.
+ * Like distkv_client_try_lock, with options.
  *
  * @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
  * @return As distkv_client_try_lock.
@@ -2199,7 +2176,7 @@ distkv_error *distkv_client_try_lock_with(const distkv_client *client,
                                           distkv_lock **lock);
 
 /**
- * Asynchronous form of distkv_client_try_lock_with, with the same arguments. Since API version 10.
+ * Asynchronous form of distkv_client_try_lock_with, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2211,7 +2188,7 @@ distkv_future *distkv_client_try_lock_with_async(const distkv_client *client,
 /**
  * Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
  * Blocks until the future is complete. A lock that is never taken is released in the background when the future is
- * freed. Since API version 5.
+ * freed.
  *
  * @param lock Receives the lock; NULL if distkv_client_try_lock_async found it held, and on failure. Free it with
  *             distkv_lock_free.
@@ -2223,20 +2200,19 @@ distkv_error *distkv_future_get_lock(const distkv_future *future,
 
 /**
  * Returns the fencing token of a lock, which is higher for each later holder. 0 if `lock` is NULL. Thread-safe.
- * Since API version 5.
  */
 uint64_t distkv_lock_token(const distkv_lock *lock);
 
 /**
  * Returns the fence of a lock. Its key is borrowed, and valid until distkv_lock_free. If `lock` is NULL, the fence
- * is empty and every write with it fails. Thread-safe. Since API version 5.
+ * is empty and every write with it fails. Thread-safe.
  */
 distkv_fence distkv_lock_fence(const distkv_lock *lock);
 
 /**
  * Call: distkv_client_put, distkv_client_delete and distkv_client_commit write only while the lock of this fence
  * (copied) is held, and otherwise return DISTKV_CONFLICT. Other calls that write keys return
- * DISTKV_INVALID_ARGUMENT; in a transaction, use distkv_transaction_fence. Default: no fence. Since API version 5.
+ * DISTKV_INVALID_ARGUMENT; in a transaction, use distkv_transaction_fence. Default: no fence.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; after a failure, writes with these options fail too.
  * For one thread at a time.
@@ -2246,7 +2222,7 @@ distkv_error *distkv_options_set_fence(distkv_options *options,
 
 /**
  * Makes the commit of a transaction depend on a lock. If the lock is lost by then, the commit returns
- * DISTKV_CONFLICT and is not retried. Does not block. Since API version 5.
+ * DISTKV_CONFLICT and is not retried. Does not block.
  *
  * @param fence Copied.
  * @return As distkv_transaction_put.
@@ -2257,13 +2233,12 @@ distkv_error *distkv_transaction_fence(const distkv_transaction *transaction,
 /**
  * Returns whether a lock may have been lost: no renewal was confirmed for a whole TTL, it was released, or its
  * client was closed. Once true, it stays true. true also if `lock` is NULL, and in a forked child. The lock can be
- * lost right after this returns false, so protect writes with its fence. Never blocks. Thread-safe. Since API
- * version 5.
+ * lost right after this returns false, so protect writes with its fence. Never blocks. Thread-safe.
  */
 bool distkv_lock_is_lost(const distkv_lock *lock);
 
 /**
- * Blocks until distkv_lock_is_lost is true. Since API version 5.
+ * Blocks until distkv_lock_is_lost is true.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
  * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -2272,22 +2247,21 @@ bool distkv_lock_is_lost(const distkv_lock *lock);
 distkv_error *distkv_lock_wait_lost(const distkv_lock *lock, uint32_t timeout_ms, bool *lost);
 
 /**
- * Asynchronous form of distkv_lock_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
- * version 5.
+ * Asynchronous form of distkv_lock_wait_lost, without a time limit. Cancel the future to stop waiting.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_lock_wait_lost_async(const distkv_lock *lock);
 
 /**
- * Restarts the TTL of a lock; see distkv_options_set_manual_renewal. Since API version 10.
+ * Restarts the TTL of a lock; see distkv_options_set_manual_renewal.
  *
  * @return As distkv_client_put; DISTKV_CONFLICT if the lock may have been lost.
  */
 distkv_error *distkv_lock_renew(const distkv_lock *lock);
 
 /**
- * Asynchronous form of distkv_lock_renew. Since API version 10.
+ * Asynchronous form of distkv_lock_renew.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2295,7 +2269,7 @@ distkv_future *distkv_lock_renew_async(const distkv_lock *lock);
 
 /**
  * Releases a lock, or resigns the leadership of an election. The handle must still be freed. Releasing twice is not
- * an error. Since API version 5.
+ * an error.
  *
  * @param held Receives whether the lock was still held, false on failure. May be NULL.
  * @return As distkv_client_put.
@@ -2304,7 +2278,7 @@ distkv_error *distkv_lock_release(const distkv_lock *lock,
                                   bool *held);
 
 /**
- * Asynchronous form of distkv_lock_release. The lock may be freed before the future completes. Since API version 5.
+ * Asynchronous form of distkv_lock_release. The lock may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_get_existed returns whether the lock was still held. Thread-safe.
  */
@@ -2314,13 +2288,12 @@ distkv_future *distkv_lock_release_async(const distkv_lock *lock);
  * Frees a lock. Unless distkv_lock_release or its asynchronous form was called, it releases the lock first and
  * blocks for up to the client's timeout; inside a callback it releases in the background. If that fails, the lock
  * expires. NULL does nothing; neither does a lock acquired before a fork, in the child. No other thread may be
- * using the handle. Since API version 5.
+ * using the handle.
  */
 void distkv_lock_free(distkv_lock *lock);
 
 /**
  * Watch: the one key to watch (copied, 1 byte to 16 KiB). A watch needs either this or distkv_options_set_prefix.
- * Since API version 5.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
  */
@@ -2329,7 +2302,7 @@ distkv_error *distkv_options_set_key(distkv_options *options,
 
 /**
  * Watch: deliver the existing keys in key order first, and then the changes, with no gap. Ignored if a cursor is
- * set. Default: false. Since API version 5.
+ * set. Default: false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2338,7 +2311,7 @@ distkv_error *distkv_options_set_initial(distkv_options *options,
 
 /**
  * Watch: deliver one extra event (distkv_event_synced) when the watch has caught up with the state at its start.
- * Default: false. Since API version 5.
+ * Default: false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2347,7 +2320,7 @@ distkv_error *distkv_options_set_mark_synced(distkv_options *options,
 
 /**
  * Watch: resume after this cursor (copied), from distkv_event_cursor or distkv_watch_cursor of a watch on the same
- * key or prefix and cluster. It is validated when the watch is opened. Default: start now. Since API version 5.
+ * key or prefix and cluster. It is validated when the watch is opened. Default: start now.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
  */
@@ -2355,21 +2328,20 @@ distkv_error *distkv_options_set_cursor(distkv_options *options,
                                         distkv_slice cursor);
 
 /**
- * Opens a watch, and blocks until it is active: every later change is delivered. Since API version 5.
+ * Opens a watch, and blocks until it is active: every later change is delivered.
  *
  * @param options The watch's settings: key or prefix; initial, mark_synced, cursor; timeout, which applies only to
  *                opening. Read during the call only.
  * @param watch   Receives the watch, NULL on failure. Free it with distkv_watch_free, before or after the client.
  * @return As distkv_client_get; DISTKV_INVALID_ARGUMENT also without exactly one of key and prefix, and for a
- * malformed or foreign cursor; DISTKV_NOT_FOUND if the history after the cursor is no longer kept;
- * DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ * malformed or foreign cursor; DISTKV_NOT_FOUND if the history after the cursor is no longer kept. Thread-safe.
  */
 distkv_error *distkv_client_watch(const distkv_client *client,
                                   const distkv_options *options,
                                   distkv_watch **watch);
 
 /**
- * Asynchronous form of distkv_client_watch, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_watch, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
  */
@@ -2378,7 +2350,7 @@ distkv_future *distkv_client_watch_async(const distkv_client *client,
 
 /**
  * Takes the result of distkv_client_watch_async or distkv_client_observe_async. Blocks until the future is
- * complete. A watch that is never taken is closed when the future is freed. Since API version 5.
+ * complete. A watch that is never taken is closed when the future is freed.
  *
  * @param watch Receives the watch, NULL on failure. Free it with distkv_watch_free.
  * @return As distkv_client_watch; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -2387,7 +2359,7 @@ distkv_error *distkv_future_get_watch(const distkv_future *future,
                                       distkv_watch **watch);
 
 /**
- * Takes the next event of a watch, and blocks until there is one. Since API version 5.
+ * Takes the next event of a watch, and blocks until there is one.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
  * @param event      Receives the event; NULL on timeout, which is not an error, and on failure. Free it with
@@ -2401,8 +2373,7 @@ distkv_error *distkv_watch_next(const distkv_watch *watch,
                                 distkv_event **event);
 
 /**
- * Takes the next event of a watch if one has arrived. Never blocks, and may be called inside a callback. Since API
- * version 5.
+ * Takes the next event of a watch if one has arrived. Never blocks, and may be called inside a callback.
  *
  * @param event Receives the event; NULL if there is none yet, and on failure. Free it with distkv_event_free.
  * @return As distkv_watch_next.
@@ -2412,7 +2383,7 @@ distkv_error *distkv_watch_try_next(const distkv_watch *watch,
 
 /**
  * Returns a future that completes when distkv_watch_try_next has an event or an error. It takes no event, so
- * cancelling or freeing it loses none. Since API version 5.
+ * cancelling or freeing it loses none.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2420,7 +2391,7 @@ distkv_future *distkv_watch_ready_async(const distkv_watch *watch);
 
 /**
  * Returns the position after the last event that was taken, for distkv_options_set_cursor. It also advances while
- * nothing changes, and can be read after the watch is closed. Never blocks. Since API version 5.
+ * nothing changes, and can be read after the watch is closed. Never blocks.
  *
  * @param cursor Receives printable ASCII, not NUL-terminated, NULL on failure. Free it with distkv_bytes_free.
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
@@ -2430,7 +2401,7 @@ distkv_error *distkv_watch_cursor(const distkv_watch *watch,
 
 /**
  * Closes a watch, and wakes the threads and futures that wait for it; distkv_watch_next then returns DISTKV_CLOSED.
- * The handle must still be freed. Closing twice is not an error. Never blocks. Since API version 5.
+ * The handle must still be freed. Closing twice is not an error. Never blocks.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
  */
@@ -2438,54 +2409,53 @@ distkv_error *distkv_watch_close(const distkv_watch *watch);
 
 /**
  * Frees a watch, and closes it first if it is still open. Its events stay valid. NULL does nothing; neither does a
- * watch opened before a fork, in the child. No other thread may be using the handle. Since API version 5.
+ * watch opened before a fork, in the child. No other thread may be using the handle.
  */
 void distkv_watch_free(distkv_watch *watch);
 
 /**
  * Returns the key that changed; empty for the synced marker, and if `event` is NULL. Borrowed, and valid until
- * distkv_event_free. Thread-safe. Since API version 5.
+ * distkv_event_free. Thread-safe.
  */
 distkv_slice distkv_event_key(const distkv_event *event);
 
 /**
  * Returns the new value; empty for a delete, for the synced marker, and if `event` is NULL. Borrowed, and valid
- * until distkv_event_free. Thread-safe. Since API version 5.
+ * until distkv_event_free. Thread-safe.
  */
 distkv_slice distkv_event_value(const distkv_event *event);
 
 /**
  * Returns whether the key was deleted or has expired. false for the synced marker, and if `event` is NULL.
- * Thread-safe. Since API version 5.
+ * Thread-safe.
  */
 bool distkv_event_deleted(const distkv_event *event);
 
 /**
  * Returns whether this is the marker that distkv_options_set_mark_synced asks for, and not a change. false if
- * `event` is NULL. Thread-safe. Since API version 5.
+ * `event` is NULL. Thread-safe.
  */
 bool distkv_event_synced(const distkv_event *event);
 
 /**
- * Returns the revision of the change; 0 if `event` is NULL. Thread-safe. Since API version 5.
+ * Returns the revision of the change; 0 if `event` is NULL. Thread-safe.
  */
 uint64_t distkv_event_revision(const distkv_event *event);
 
 /**
  * Returns the position after this event, for distkv_options_set_cursor: printable ASCII, not NUL-terminated; empty
- * if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe. Since API version 5.
+ * if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe.
  */
 distkv_slice distkv_event_cursor(const distkv_event *event);
 
 /**
  * Frees an event and invalidates the slices borrowed from it. NULL does nothing. No other thread may be using it.
- * Since API version 5.
  */
 void distkv_event_free(distkv_event *event);
 
 /**
  * Blocks until the caller is the leader of an election. Resign with distkv_lock_release. `ttl_ms`, `wait_ms` and
- * `lock` are as for distkv_client_lock. Since API version 5.
+ * `lock` are as for distkv_client_lock.
  *
  * @param name  The election is stored in the key "_elections/NAME". Borrowed for the call.
  * @param value What others read while the caller leads, such as its address. Borrowed for the call.
@@ -2500,7 +2470,7 @@ distkv_error *distkv_client_campaign(const distkv_client *client,
 
 /**
  * Asynchronous form of distkv_client_campaign, with the same arguments. Cancel the future to stop waiting; freeing
- * it does not. Since API version 5.
+ * it does not.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2511,7 +2481,7 @@ distkv_future *distkv_client_campaign_async(const distkv_client *client,
                                             uint32_t wait_ms);
 
 /**
- * Like distkv_client_campaign, with options. Since API version 10.
+ * Like distkv_client_campaign, with options.
  *
  * @param options Options (manual renewal), NULL for the defaults. Read during the call only.
  * @return As distkv_client_campaign.
@@ -2525,7 +2495,7 @@ distkv_error *distkv_client_campaign_with(const distkv_client *client,
                                           distkv_lock **lock);
 
 /**
- * Asynchronous form of distkv_client_campaign_with, with the same arguments. Since API version 10.
+ * Asynchronous form of distkv_client_campaign_with, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
  */
@@ -2537,7 +2507,7 @@ distkv_future *distkv_client_campaign_with_async(const distkv_client *client,
                                                  const distkv_options *options);
 
 /**
- * Reads the current leader of an election. An election without a leader is not an error. Since API version 5.
+ * Reads the current leader of an election. An election without a leader is not an error.
  *
  * @param name    Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2553,7 +2523,7 @@ distkv_error *distkv_client_leader(const distkv_client *client,
                                    uint64_t *token);
 
 /**
- * Asynchronous form of distkv_client_leader, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_leader, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_value returns its result, with the token as the revision.
  * Thread-safe.
@@ -2564,8 +2534,7 @@ distkv_future *distkv_client_leader_async(const distkv_client *client,
 
 /**
  * Watches an election. The events are the current leader, if there is one, and then each change. An event has the
- * leader's value, and its token as the revision; distkv_event_deleted means that there is no leader. Since API
- * version 5.
+ * leader's value, and its token as the revision; distkv_event_deleted means that there is no leader.
  *
  * @param name    Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2578,7 +2547,7 @@ distkv_error *distkv_client_observe(const distkv_client *client,
                                     distkv_watch **watch);
 
 /**
- * Asynchronous form of distkv_client_observe, with the same arguments. Since API version 5.
+ * Asynchronous form of distkv_client_observe, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
  */
@@ -2588,7 +2557,7 @@ distkv_future *distkv_client_observe_async(const distkv_client *client,
 
 /**
  * Lock: UTF-8 text (copied) that describes the holder to callers whose wait times out. Above 256 bytes, acquiring
- * returns DISTKV_TOO_LARGE. An election rejects it. Default: NULL, for no label. Since API version 10.
+ * returns DISTKV_TOO_LARGE. An election rejects it. Default: NULL, for no label.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2597,7 +2566,7 @@ distkv_error *distkv_options_set_label(distkv_options *options,
 
 /**
  * Lock, election, lease or claim: only distkv_lock_renew, distkv_lease_renew or distkv_job_renew renews it, so a
- * holder that hangs loses it. Default: false. Since API version 10.
+ * holder that hangs loses it. Default: false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2606,7 +2575,7 @@ distkv_error *distkv_options_set_manual_renewal(distkv_options *options,
 
 /**
  * Claim or worker: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
- * Default: 5 for a claim, 25 for a worker. Since API version 11.
+ * Default: 25.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2614,7 +2583,7 @@ distkv_error *distkv_options_set_max_attempts(distkv_options *options,
                                               uint32_t attempts);
 
 /**
- * Claims the first ready job of a queue, and blocks while there is none. Since API version 11.
+ * Claims the first ready job of a queue, and blocks while there is none.
  *
  * @param queue   The name of the queue. Borrowed for the call.
  * @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
@@ -2634,7 +2603,7 @@ distkv_error *distkv_client_claim(const distkv_client *client,
 
 /**
  * Asynchronous form of distkv_client_claim, with the same arguments. Cancel the future to stop waiting; freeing it
- * does not. Since API version 11.
+ * does not.
  *
  * @return A future, never NULL; distkv_future_get_job returns its result. Thread-safe.
  */
@@ -2646,7 +2615,7 @@ distkv_future *distkv_client_claim_async(const distkv_client *client,
 
 /**
  * Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
- * released when the future is freed, without using up an attempt. Since API version 11.
+ * released when the future is freed, without using up an attempt.
  *
  * @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
  * @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -2656,37 +2625,35 @@ distkv_error *distkv_future_get_job(const distkv_future *future,
 
 /**
  * Returns the id of a job, which is the same in every attempt. Borrowed, not NUL-terminated, and valid until
- * distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
+ * distkv_job_free. Empty if `job` is NULL. Thread-safe.
  */
 distkv_slice distkv_job_id(const distkv_job *job);
 
 /**
  * Returns the name of a job's queue. Borrowed, not NUL-terminated, and valid until distkv_job_free. Empty if `job` is
- * NULL. Thread-safe. Since API version 13.
+ * NULL. Thread-safe.
  */
 distkv_slice distkv_job_queue(const distkv_job *job);
 
 /**
- * Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
- * API version 11.
+ * Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe.
  */
 distkv_slice distkv_job_value(const distkv_job *job);
 
 /**
- * Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe. Since API
- * version 11.
+ * Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe.
  */
 uint32_t distkv_job_attempts(const distkv_job *job);
 
 /**
- * Deletes a job, because it is done. The handle must still be freed. Since API version 11.
+ * Deletes a job, because it is done. The handle must still be freed.
  *
  * @return As distkv_client_put; DISTKV_CONFLICT if the claim has ended.
  */
 distkv_error *distkv_job_ack(const distkv_job *job);
 
 /**
- * Asynchronous form of distkv_job_ack. The job may be freed before the future completes. Since API version 11.
+ * Asynchronous form of distkv_job_ack. The job may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2694,7 +2661,7 @@ distkv_future *distkv_job_ack_async(const distkv_job *job);
 
 /**
  * Returns a job to the end of its queue after `delay_ms` milliseconds. After its last attempt it goes to the
- * dead-letter list instead. The handle must still be freed. Since API version 11.
+ * dead-letter list instead. The handle must still be freed. To use the claim's backoff, call distkv_job_fail.
  *
  * @return As distkv_job_ack.
  */
@@ -2702,15 +2669,14 @@ distkv_error *distkv_job_retry(const distkv_job *job,
                                uint64_t delay_ms);
 
 /**
- * Asynchronous form of distkv_job_retry. The job may be freed before the future completes. Since API version 11.
+ * Asynchronous form of distkv_job_retry. The job may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
-distkv_future *distkv_job_retry_async(const distkv_job *job,
-                                      uint64_t delay_ms);
+distkv_future *distkv_job_retry_async(const distkv_job *job, uint64_t delay_ms);
 
 /**
- * As distkv_job_retry, with the claim's backoff as the delay. Since API version 13.
+ * As distkv_job_retry, with the claim's backoff as the delay.
  *
  * @param error The text that the dead-letter list keeps after the last attempt, cut to 1,000 bytes. NUL-terminated;
  *              invalid UTF-8 is replaced. May be NULL. Borrowed for the call.
@@ -2720,37 +2686,35 @@ distkv_error *distkv_job_fail(const distkv_job *job,
                               const char *error);
 
 /**
- * Asynchronous form of distkv_job_fail. The job may be freed before the future completes. Since API version 13.
+ * Asynchronous form of distkv_job_fail. The job may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
-distkv_future *distkv_job_fail_async(const distkv_job *job,
-                                     const char *error);
+distkv_future *distkv_job_fail_async(const distkv_job *job, const char *error);
 
 /**
- * Returns a job to the end of its queue, without using up an attempt. The handle must still be freed. Since API
- * version 13.
+ * Returns a job to the end of its queue, without using up an attempt. The handle must still be freed.
  *
  * @return As distkv_job_ack.
  */
 distkv_error *distkv_job_release(const distkv_job *job);
 
 /**
- * Asynchronous form of distkv_job_release. The job may be freed before the future completes. Since API version 13.
+ * Asynchronous form of distkv_job_release. The job may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_job_release_async(const distkv_job *job);
 
 /**
- * Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.
+ * Restarts the TTL of a claim; see distkv_options_set_manual_renewal.
  *
  * @return As distkv_client_put; DISTKV_CONFLICT if the claim may have been lost.
  */
 distkv_error *distkv_job_renew(const distkv_job *job);
 
 /**
- * Asynchronous form of distkv_job_renew. The job may be freed before the future completes. Since API version 11.
+ * Asynchronous form of distkv_job_renew. The job may be freed before the future completes.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2759,12 +2723,12 @@ distkv_future *distkv_job_renew_async(const distkv_job *job);
 /**
  * Returns whether a claim may have ended: no renewal was confirmed for a whole TTL, the job was acknowledged,
  * retried or deleted, or its client was closed. Once true, it stays true. true also if `job` is NULL, and in a
- * forked child. Never blocks. Thread-safe. Since API version 11.
+ * forked child. Never blocks. Thread-safe.
  */
 bool distkv_job_is_lost(const distkv_job *job);
 
 /**
- * Blocks until distkv_job_is_lost is true. Since API version 11.
+ * Blocks until distkv_job_is_lost is true.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
  * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -2773,8 +2737,7 @@ bool distkv_job_is_lost(const distkv_job *job);
 distkv_error *distkv_job_wait_lost(const distkv_job *job, uint32_t timeout_ms, bool *lost);
 
 /**
- * Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
- * version 11.
+ * Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -2783,13 +2746,13 @@ distkv_future *distkv_job_wait_lost_async(const distkv_job *job);
 /**
  * Frees a job without blocking. Unless it was acknowledged or retried, or a call in flight does so, it is retried
  * in the background. NULL does nothing; neither does a job claimed before a fork, in the child. No other thread may
- * be using the handle. Since API version 11.
+ * be using the handle.
  */
 void distkv_job_free(distkv_job *job);
 
 /**
  * Adds a job to a queue when the transaction commits. The arguments are as for distkv_client_enqueue. Does not
- * block. Since API version 11.
+ * block.
  *
  * @param id Receives the id of the job, NULL on failure. Free it with distkv_bytes_free. May be NULL.
  * @return As distkv_transaction_put.
@@ -2802,7 +2765,7 @@ distkv_error *distkv_transaction_enqueue(const distkv_transaction *transaction,
 
 /**
  * Acknowledges a job when the transaction commits, so that its writes happen exactly once. If the claim is lost by
- * then, the commit returns DISTKV_CONFLICT and is not retried. Does not block. Since API version 11.
+ * then, the commit returns DISTKV_CONFLICT and is not retried. Does not block.
  *
  * @return As distkv_transaction_put.
  */
@@ -2810,14 +2773,13 @@ distkv_error *distkv_transaction_ack(const distkv_transaction *transaction,
                                      const distkv_job *job);
 
 /**
- * Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe. Since API version 13.
+ * Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe.
  */
 distkv_worker *distkv_worker_new(void);
 
 /**
  * Calls a handler for each job of the queues, which take turns. Failed jobs are retried with backoff, and outages of
- * the store are waited out. A handler's error goes to the log callback, or to stderr if there is none. Since API
- * version 13.
+ * the store are waited out. A handler's error goes to the log callback, or to stderr if there is none.
  *
  * Blocks until the worker has stopped and all handlers have returned. After its time limit or the stop timeout a
  * handler loses its job but is not interrupted, so a long one should check distkv_job_is_lost.
@@ -2841,24 +2803,24 @@ distkv_error *distkv_worker_run(const distkv_worker *worker,
 /**
  * Stops a worker permanently, also before it runs. Running handlers get the stop timeout; then their jobs are
  * released without using up an attempt. NULL does nothing. Never blocks. Thread-safe and async-signal-safe, so a
- * SIGTERM handler may call it. Since API version 13.
+ * SIGTERM handler may call it.
  */
 void distkv_worker_stop(const distkv_worker *worker);
 
 /**
  * As distkv_worker_stop, but releases the jobs of running handlers without the stop timeout. Thread-safe and
- * async-signal-safe. Since API version 13.
+ * async-signal-safe.
  */
 void distkv_worker_stop_now(const distkv_worker *worker);
 
 /**
- * Frees a worker. NULL does nothing. No other thread or signal handler may be using it. Since API version 13.
+ * Frees a worker. NULL does nothing. No other thread or signal handler may be using it.
  */
 void distkv_worker_free(distkv_worker *worker);
 
 /**
  * Claim or worker: the delay after a job's first failure. It doubles with each attempt, and jitter takes off up to
- * half. Default: none for a claim, 1 s for a worker. Since API version 13.
+ * half. Default: 1 s.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2866,32 +2828,28 @@ distkv_error *distkv_options_set_backoff_ms(distkv_options *options,
                                             uint64_t backoff_ms);
 
 /**
- * Claim or worker: the delay at which the backoff stops doubling. Default: 10 minutes. Since API version 13.
+ * Claim or worker: the delay at which the backoff stops doubling. Default: 10 minutes.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
-distkv_error *distkv_options_set_max_backoff_ms(distkv_options *options,
-                                                uint64_t max_backoff_ms);
+distkv_error *distkv_options_set_max_backoff_ms(distkv_options *options, uint64_t max_backoff_ms);
 
 /**
- * Worker: how many handlers run at once, each on its own thread; 1 to 4,096. Default: 1. Since API version 13.
+ * Worker: how many handlers run at once, each on its own thread; 1 to 4,096. Default: 1.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
-distkv_error *distkv_options_set_concurrency(distkv_options *options,
-                                             uint32_t concurrency);
+distkv_error *distkv_options_set_concurrency(distkv_options *options, uint32_t concurrency);
 
 /**
- * Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes. Since API version 13.
+ * Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
-distkv_error *distkv_options_set_time_limit_ms(distkv_options *options,
-                                               uint64_t time_limit_ms);
+distkv_error *distkv_options_set_time_limit_ms(distkv_options *options, uint64_t time_limit_ms);
 
 /**
- * Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s. Since API
- * version 13.
+ * Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2902,15 +2860,14 @@ distkv_error *distkv_options_set_stop_timeout_ms(distkv_options *options,
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
  * the new value. An absent key counts as 0.
  *
- * The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is set
- * only if the key has no expiry yet, so later increments do not extend it.
+ * By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet, so
+ * later increments do not extend it.
  *
- * DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
- * feature level 3. Since API version 4.
+ * DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows.
  *
  * @param key 1 byte to 16 KiB. Borrowed for the call.
- * @param options Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
- * Read during the call only.
+ * @param options Call options (timeout, ttl or keep_ttl), NULL for the client's defaults. Read during the call
+ * only.
  * @param value Receives the result, 0 on failure. May be NULL.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
@@ -2921,7 +2878,7 @@ distkv_error *distkv_client_increment(const distkv_client *client,
                                       int64_t *value);
 
 /**
- * Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_client_increment, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
  */
@@ -2932,7 +2889,7 @@ distkv_future *distkv_client_increment_async(const distkv_client *client,
 
 /**
  * Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a
- * single point in time, and the timeout applies to each page. Since API version 4.
+ * single point in time, and the timeout applies to each page.
  *
  * @param prefix At most 16 KiB. Borrowed for the call.
  * @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
@@ -2946,7 +2903,7 @@ distkv_error *distkv_client_count(const distkv_client *client,
                                   uint64_t *count);
 
 /**
- * Asynchronous form of distkv_client_count, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_client_count, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
  */
@@ -2958,8 +2915,9 @@ distkv_future *distkv_client_count_async(const distkv_client *client,
  * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
  * deleted. The timeout applies to each page.
  *
- * An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. That
- * includes held locks, with a warning. Since API version 4.
+ * It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/` or
+ * `_queues/`. An empty prefix deletes all other keys, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all`
+ * is set.
  *
  * @param prefix At most 16 KiB. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2973,7 +2931,7 @@ distkv_error *distkv_client_delete_prefix(const distkv_client *client,
                                           uint64_t *count);
 
 /**
- * Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
+ * Asynchronous form of distkv_client_delete_prefix, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
  */
@@ -2983,10 +2941,10 @@ distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
                                                  const distkv_options *options);
 
 /**
- * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
- * atomic. The timeout applies to each page.
+ * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves those
+ * of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each page.
  *
- * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 10.
+ * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set.
  *
  * @param prefix At most 16 KiB. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3000,7 +2958,7 @@ distkv_error *distkv_client_delete_prefix_keeping_locks(const distkv_client *cli
                                                         uint64_t *count);
 
 /**
- * Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments. Since API version 10.
+ * Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
  */
@@ -3013,7 +2971,7 @@ distkv_future *distkv_client_delete_prefix_keeping_locks_async(const distkv_clie
  * Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It is
  * not atomic. The timeout applies to each page.
  *
- * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 13.
+ * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set.
  *
  * @param prefix At most 16 KiB. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3027,7 +2985,7 @@ distkv_error *distkv_client_delete_prefix_keeping_locks_and_jobs(const distkv_cl
                                                                  uint64_t *count);
 
 /**
- * Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
  */
@@ -3042,8 +3000,7 @@ distkv_future *distkv_client_delete_prefix_keeping_locks_and_jobs_async(const di
  * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
  * administrators only.
  *
- * DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule; DISTKV_UNSUPPORTED below
- * feature level 9. Since API version 11.
+ * DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule.
  *
  * @param prefix 1 to 256 bytes. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3055,7 +3012,7 @@ distkv_error *distkv_client_colocate(const distkv_client *client,
                                      const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_colocate, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_colocate, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3065,7 +3022,7 @@ distkv_future *distkv_client_colocate_async(const distkv_client *client,
                                             const distkv_options *options);
 
 /**
- * Returns the rules that distkv_client_colocate has declared, oldest first. Since API version 11.
+ * Returns the rules that distkv_client_colocate has declared, oldest first.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, [{"prefix": [byte values], "segments"}] (later versions may add
@@ -3077,7 +3034,7 @@ distkv_error *distkv_client_colocations_json(const distkv_client *client,
                                              distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_colocations_json, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_colocations_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3087,8 +3044,7 @@ distkv_future *distkv_client_colocations_json_async(const distkv_client *client,
 /**
  * Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
  *
- * DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes; DISTKV_UNSUPPORTED below
- * feature level 9. Since API version 11.
+ * DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param value Any bytes. Borrowed for the call.
@@ -3106,7 +3062,7 @@ distkv_error *distkv_client_enqueue(const distkv_client *client,
                                     distkv_bytes **id);
 
 /**
- * Asynchronous form of distkv_client_enqueue, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_enqueue, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
  */
@@ -3119,8 +3075,7 @@ distkv_future *distkv_client_enqueue_async(const distkv_client *client,
 /**
  * Adds jobs to a queue atomically and in order, and returns their ids.
  *
- * DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does. Since API
- * version 13.
+ * DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param values An array of `count` values; may be NULL if that is 0. Borrowed for the call.
@@ -3139,7 +3094,7 @@ distkv_error *distkv_client_enqueue_many(const distkv_client *client,
                                          distkv_bytes **ids);
 
 /**
- * Asynchronous form of distkv_client_enqueue_many, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_enqueue_many, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3156,7 +3111,7 @@ distkv_future *distkv_client_enqueue_many_async(const distkv_client *client,
  * is done.
  *
  * DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
- * distkv_client_enqueue does. Since API version 13.
+ * distkv_client_enqueue does.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param value Any bytes. Borrowed for the call.
@@ -3178,7 +3133,7 @@ distkv_error *distkv_client_enqueue_once(const distkv_client *client,
                                          distkv_bytes **id);
 
 /**
- * Asynchronous form of distkv_client_enqueue_once, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_enqueue_once, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
  */
@@ -3191,7 +3146,7 @@ distkv_future *distkv_client_enqueue_once_async(const distkv_client *client,
                                                 const distkv_options *options);
 
 /**
- * Lists the queues that have jobs, sorted by name. The timeout applies to each request. Since API version 13.
+ * Lists the queues that have jobs, sorted by name. The timeout applies to each request.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, [{"name": [byte values], "stats": {"ready", "delayed", "claimed",
@@ -3204,7 +3159,7 @@ distkv_error *distkv_client_queues_json(const distkv_client *client,
                                         distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_queues_json, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_queues_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3212,7 +3167,7 @@ distkv_future *distkv_client_queues_json_async(const distkv_client *client,
                                                const distkv_options *options);
 
 /**
- * Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
+ * Counts the jobs of a queue, at a cost that does not depend on their number.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3226,7 +3181,7 @@ distkv_error *distkv_client_queue_stats_json(const distkv_client *client,
                                              distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_queue_stats_json, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_queue_stats_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3236,7 +3191,7 @@ distkv_future *distkv_client_queue_stats_json_async(const distkv_client *client,
 
 /**
  * Returns the oldest `limit` jobs of a queue's dead-letter list. DISTKV_INVALID_ARGUMENT for a limit above
- * 1,000. Since API version 11.
+ * 1,000.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3252,7 +3207,7 @@ distkv_error *distkv_client_dead_jobs_json(const distkv_client *client,
                                            distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_dead_jobs_json, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_dead_jobs_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3263,7 +3218,7 @@ distkv_future *distkv_client_dead_jobs_json_async(const distkv_client *client,
 
 /**
  * Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
- * that list. Since API version 11.
+ * that list.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
@@ -3278,7 +3233,7 @@ distkv_error *distkv_client_requeue_job(const distkv_client *client,
                                         bool *existed);
 
 /**
- * Asynchronous form of distkv_client_requeue_job, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_requeue_job, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
  */
@@ -3289,7 +3244,6 @@ distkv_future *distkv_client_requeue_job_async(const distkv_client *client,
 
 /**
  * Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
- * Since API version 13.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3302,7 +3256,7 @@ distkv_error *distkv_client_requeue_dead_jobs(const distkv_client *client,
                                               uint64_t *count);
 
 /**
- * Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
  */
@@ -3311,8 +3265,7 @@ distkv_future *distkv_client_requeue_dead_jobs_async(const distkv_client *client
                                                      const distkv_options *options);
 
 /**
- * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version
- * 11.
+ * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
@@ -3327,7 +3280,7 @@ distkv_error *distkv_client_delete_job(const distkv_client *client,
                                        bool *existed);
 
 /**
- * Asynchronous form of distkv_client_delete_job, with the same arguments. Since API version 11.
+ * Asynchronous form of distkv_client_delete_job, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
  */
@@ -3378,8 +3331,6 @@ distkv_future *distkv_client_members_json_async(const distkv_client *client);
 /**
  * Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
  *
- * DISTKV_UNSUPPORTED if that node is too old to report them.
- *
  * @param json Receives the result as JSON, {"epoch", "partitions", "replication_factor", "nodes": [{"id",
  * "address", "state", "weight", "zone", "replicas", "leaders", "bytes", "target"}], "moves": [{"partition",
  * "from", "to", "bytes", "sent"}], "tuning": {"moves_per_node", "move_rate", "paused", "dead_node_timeout_ms",
@@ -3402,7 +3353,7 @@ distkv_future *distkv_client_ring_json_async(const distkv_client *client);
  * nothing. The first added node is called "new-1".
  *
  * DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT for a weight out of range, or if no node would
- * remain; DISTKV_UNSUPPORTED if the responding node is too old.
+ * remain.
  *
  * @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
  * Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
@@ -3436,14 +3387,14 @@ distkv_future *distkv_client_plan_json_async(const distkv_client *client,
  * the drain continues.
  *
  * DISTKV_INVALID_ARGUMENT for a thin client, or if the node is not ephemeral; DISTKV_TIMEOUT, with the reason,
- * if data remains; DISTKV_UNAVAILABLE if it is the last member. Since API version 14.
+ * if data remains; DISTKV_UNAVAILABLE if it is the last member.
  *
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_drain(const distkv_client *client);
 
 /**
- * Asynchronous form of distkv_client_drain, with the same arguments. Since API version 14.
+ * Asynchronous form of distkv_client_drain, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3476,7 +3427,7 @@ distkv_future *distkv_client_leave_async(const distkv_client *client,
  * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does
  * nothing if it is not leaving.
  *
- * DISTKV_NOT_FOUND if it has already left; DISTKV_UNSUPPORTED below feature level 11. Since API version 12.
+ * DISTKV_NOT_FOUND if it has already left.
  *
  * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3487,7 +3438,7 @@ distkv_error *distkv_client_cancel_leave(const distkv_client *client,
                                          const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_cancel_leave, with the same arguments. Since API version 12.
+ * Asynchronous form of distkv_client_cancel_leave, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3573,7 +3524,7 @@ distkv_future *distkv_client_tune_async(const distkv_client *client, const distk
 /**
  * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
  * answers and every replica is up to date. To get an error otherwise, call distkv_client_health. A successful
- * call only means that the check ran. It passed if the JSON is "[]". Since API version 9.
+ * call only means that the check ran. It passed if the JSON is "[]".
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
@@ -3585,7 +3536,7 @@ distkv_error *distkv_client_health_json(const distkv_client *client,
                                         distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_health_json, with the same arguments. Since API version 9.
+ * Asynchronous form of distkv_client_health_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3596,7 +3547,7 @@ distkv_future *distkv_client_health_json_async(const distkv_client *client,
  * Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not
  * count.
  *
- * DISTKV_UNAVAILABLE, with the problems in its message, if it is not. Since API version 13.
+ * DISTKV_UNAVAILABLE, with the problems in its message, if it is not.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -3605,7 +3556,7 @@ distkv_error *distkv_client_health(const distkv_client *client,
                                    const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_health, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_health, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3614,7 +3565,7 @@ distkv_future *distkv_client_health_async(const distkv_client *client,
 
 /**
  * Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
- * certificate. The cluster is healthy only if there are no problems. Since API version 13.
+ * certificate. The cluster is healthy only if there are no problems.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms",
@@ -3627,7 +3578,7 @@ distkv_error *distkv_client_health_report_json(const distkv_client *client,
                                                distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_health_report_json, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_health_report_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3640,7 +3591,7 @@ distkv_future *distkv_client_health_report_json_async(const distkv_client *clien
  * their only relay. To get an error otherwise, call distkv_client_ok_to_stop.
  *
  * DISTKV_NOT_FOUND for an unknown id. A successful call only means that the check ran. It passed if the JSON is
- * "[]". Since API version 9.
+ * "[]".
  *
  * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3654,7 +3605,7 @@ distkv_error *distkv_client_ok_to_stop_json(const distkv_client *client,
                                             distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments. Since API version 9.
+ * Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3667,7 +3618,7 @@ distkv_future *distkv_client_ok_to_stop_json_async(const distkv_client *client,
  * quorum without it, and no two members depend on it as their only relay.
  *
  * DISTKV_UNAVAILABLE, with the reasons in its message, if it must not be stopped; DISTKV_NOT_FOUND for an
- * unknown id. Since API version 13.
+ * unknown id.
  *
  * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3678,7 +3629,7 @@ distkv_error *distkv_client_ok_to_stop(const distkv_client *client,
                                        const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_ok_to_stop, with the same arguments. Since API version 13.
+ * Asynchronous form of distkv_client_ok_to_stop, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3688,7 +3639,6 @@ distkv_future *distkv_client_ok_to_stop_async(const distkv_client *client,
 
 /**
  * Returns the cluster's feature level, and the highest level that each member supports. For administrators only.
- * Since API version 9.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"level", "members": [{"id", "address", "supported"}]} (later
@@ -3700,7 +3650,7 @@ distkv_error *distkv_client_upgrade_status_json(const distkv_client *client,
                                                 distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_upgrade_status_json, with the same arguments. Since API version 9.
+ * Asynchronous form of distkv_client_upgrade_status_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3711,8 +3661,7 @@ distkv_future *distkv_client_upgrade_status_json_async(const distkv_client *clie
  * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
  * open the data. Calling it again changes nothing.
  *
- * DISTKV_INVALID_ARGUMENT while a member runs an older version; DISTKV_UNAVAILABLE while one is down. Since API
- * version 2.
+ * DISTKV_INVALID_ARGUMENT while a member runs an older version; DISTKV_UNAVAILABLE while one is down.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -3721,7 +3670,7 @@ distkv_error *distkv_client_finalize_upgrade(const distkv_client *client,
                                              const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_finalize_upgrade, with the same arguments. Since API version 2.
+ * Asynchronous form of distkv_client_finalize_upgrade, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3731,8 +3680,6 @@ distkv_future *distkv_client_finalize_upgrade_async(const distkv_client *client,
 /**
  * Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
  * stage is "waiting", "copying" or "finishing".
- *
- * DISTKV_UNSUPPORTED if the responding node is too old to split. Since API version 8.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"roots", "settings": {"replication_factor", "auto_split",
@@ -3747,7 +3694,7 @@ distkv_error *distkv_client_scaling_json(const distkv_client *client,
                                          distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
+ * Asynchronous form of distkv_client_scaling_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3759,8 +3706,7 @@ distkv_future *distkv_client_scaling_json_async(const distkv_client *client,
  * to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
  * distkv_client_ring_json shows progress.
  *
- * DISTKV_INVALID_ARGUMENT for a setting out of range; DISTKV_UNSUPPORTED below feature level 6. Since API
- * version 8.
+ * DISTKV_INVALID_ARGUMENT for a setting out of range.
  *
  * @note Give the settings with distkv_options_set_target_replication_factor, _auto_split and _split_size.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3774,7 +3720,7 @@ distkv_error *distkv_client_rescale(const distkv_client *client,
                                     distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
+ * Asynchronous form of distkv_client_rescale, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3785,8 +3731,7 @@ distkv_future *distkv_client_rescale_async(const distkv_client *client,
  * Splits a partition in two. Returns once the request is committed; distkv_client_scaling_json shows progress.
  * Does nothing if the partition has split already. Partitions cannot be merged.
  *
- * DISTKV_NOT_FOUND if there is no such partition; DISTKV_INVALID_ARGUMENT if it cannot be split further;
- * DISTKV_UNSUPPORTED below feature level 6. Since API version 8.
+ * DISTKV_NOT_FOUND if there is no such partition; DISTKV_INVALID_ARGUMENT if it cannot be split further.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -3796,7 +3741,7 @@ distkv_error *distkv_client_split(const distkv_client *client,
                                   const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_split, with the same arguments. Since API version 8.
+ * Asynchronous form of distkv_client_split, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3806,8 +3751,7 @@ distkv_future *distkv_client_split_async(const distkv_client *client,
 
 /**
  * Like distkv_client_plan_json, but also assumes the given settings of distkv_client_rescale, and lists the
- * splits that precede the moves. Changes nothing. A split's reason is "requested", "size" or "nodes". Since API
- * version 8.
+ * splits that precede the moves. Changes nothing. A split's reason is "requested", "size" or "nodes".
  *
  * @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
  * Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
@@ -3827,7 +3771,7 @@ distkv_error *distkv_client_plan_scaling_json(const distkv_client *client,
                                               distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
+ * Asynchronous form of distkv_client_plan_scaling_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -3841,8 +3785,8 @@ distkv_future *distkv_client_plan_scaling_json_async(const distkv_client *client
  * digits and "-_.@:".
  *
  * All changes to users, roles and tokens fail with DISTKV_PERMISSION_DENIED unless the caller is an
- * administrator, with DISTKV_INVALID_ARGUMENT for a malformed or built-in name, with DISTKV_TOO_LARGE at the
- * limit of the policy's size, and with DISTKV_UNSUPPORTED before an upgrade is finalized. Since API version 3.
+ * administrator, with DISTKV_INVALID_ARGUMENT for a malformed or built-in name, and with DISTKV_TOO_LARGE at the
+ * limit of the policy's size.
  *
  * @param user NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3853,7 +3797,7 @@ distkv_error *distkv_client_add_user(const distkv_client *client,
                                      const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_add_user, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_add_user, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3862,7 +3806,7 @@ distkv_future *distkv_client_add_user_async(const distkv_client *client,
                                             const distkv_options *options);
 
 /**
- * Removes a user and its tokens. DISTKV_NOT_FOUND if there is no such user. Since API version 3.
+ * Removes a user and its tokens. DISTKV_NOT_FOUND if there is no such user.
  *
  * @param user NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3873,7 +3817,7 @@ distkv_error *distkv_client_remove_user(const distkv_client *client,
                                         const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_remove_user, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_remove_user, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3882,7 +3826,7 @@ distkv_future *distkv_client_remove_user_async(const distkv_client *client,
                                                const distkv_options *options);
 
 /**
- * Creates a role without grants. Succeeds if it exists. Since API version 3.
+ * Creates a role without grants. Succeeds if it exists.
  *
  * @param role NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3893,7 +3837,7 @@ distkv_error *distkv_client_add_role(const distkv_client *client,
                                      const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_add_role, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_add_role, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3902,7 +3846,7 @@ distkv_future *distkv_client_add_role_async(const distkv_client *client,
                                             const distkv_options *options);
 
 /**
- * Removes a role, from its users too. DISTKV_NOT_FOUND if there is no such role. Since API version 3.
+ * Removes a role, from its users too. DISTKV_NOT_FOUND if there is no such role.
  *
  * @param role NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -3913,7 +3857,7 @@ distkv_error *distkv_client_remove_role(const distkv_client *client,
                                         const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_remove_role, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_remove_role, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3923,7 +3867,7 @@ distkv_future *distkv_client_remove_role_async(const distkv_client *client,
 
 /**
  * Gives a role to a user. The built-in role "admin" allows everything. DISTKV_NOT_FOUND if either does not
- * exist. Since API version 3.
+ * exist.
  *
  * @param user NUL-terminated. Borrowed for the call.
  * @param role NUL-terminated. Borrowed for the call.
@@ -3936,7 +3880,7 @@ distkv_error *distkv_client_grant_role(const distkv_client *client,
                                        const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_grant_role, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_grant_role, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3946,8 +3890,7 @@ distkv_future *distkv_client_grant_role_async(const distkv_client *client,
                                               const distkv_options *options);
 
 /**
- * Takes a role from a user. DISTKV_NOT_FOUND if there is no such user, or it does not have the role. Since API
- * version 3.
+ * Takes a role from a user. DISTKV_NOT_FOUND if there is no such user, or it does not have the role.
  *
  * @param user NUL-terminated. Borrowed for the call.
  * @param role NUL-terminated. Borrowed for the call.
@@ -3960,7 +3903,7 @@ distkv_error *distkv_client_revoke_role(const distkv_client *client,
                                         const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_revoke_role, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_revoke_role, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3971,7 +3914,7 @@ distkv_future *distkv_client_revoke_role_async(const distkv_client *client,
 
 /**
  * Sets a role's permission on the keys with a prefix. An empty prefix covers all keys. DISTKV_NOT_FOUND if there
- * is no such role. Since API version 3.
+ * is no such role.
  *
  * @param role NUL-terminated. Borrowed for the call.
  * @param prefix At most 16 KiB. Borrowed for the call.
@@ -3986,7 +3929,7 @@ distkv_error *distkv_client_grant_prefix(const distkv_client *client,
                                          const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_grant_prefix, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_grant_prefix, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -3997,8 +3940,7 @@ distkv_future *distkv_client_grant_prefix_async(const distkv_client *client,
                                                 const distkv_options *options);
 
 /**
- * Removes a role's grant on exactly this prefix. DISTKV_NOT_FOUND if there is no such role or grant. Since API
- * version 3.
+ * Removes a role's grant on exactly this prefix. DISTKV_NOT_FOUND if there is no such role or grant.
  *
  * @param role NUL-terminated. Borrowed for the call.
  * @param prefix At most 16 KiB. Borrowed for the call.
@@ -4011,7 +3953,7 @@ distkv_error *distkv_client_revoke_prefix(const distkv_client *client,
                                           const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_revoke_prefix, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_revoke_prefix, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -4022,7 +3964,7 @@ distkv_future *distkv_client_revoke_prefix_async(const distkv_client *client,
 
 /**
  * Returns a new token for a user. Only its hash is stored, so it cannot be shown again. DISTKV_NOT_FOUND if
- * there is no such user. Since API version 3.
+ * there is no such user.
  *
  * @param user NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -4036,7 +3978,7 @@ distkv_error *distkv_client_create_token(const distkv_client *client,
                                          distkv_bytes **token);
 
 /**
- * Asynchronous form of distkv_client_create_token, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_create_token, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
  */
@@ -4046,7 +3988,7 @@ distkv_future *distkv_client_create_token_async(const distkv_client *client,
 
 /**
  * Revokes the token "dkv_ID_SECRET", given its ID from distkv_client_access_list_json or the whole token.
- * DISTKV_NOT_FOUND if there is no such token. Since API version 3.
+ * DISTKV_NOT_FOUND if there is no such token.
  *
  * @param id NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -4057,7 +3999,7 @@ distkv_error *distkv_client_revoke_token(const distkv_client *client,
                                          const distkv_options *options);
 
 /**
- * Asynchronous form of distkv_client_revoke_token, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_revoke_token, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
@@ -4066,7 +4008,7 @@ distkv_future *distkv_client_revoke_token_async(const distkv_client *client,
                                                 const distkv_options *options);
 
 /**
- * Returns all users and roles. Tokens are listed by id. For administrators only. Since API version 3.
+ * Returns all users and roles. Tokens are listed by id. For administrators only.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"users": [{"name", "roles", "tokens"}], "roles": [{"name", "grants":
@@ -4079,7 +4021,7 @@ distkv_error *distkv_client_access_list_json(const distkv_client *client,
                                              distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_access_list_json, with the same arguments. Since API version 3.
+ * Asynchronous form of distkv_client_access_list_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -4087,10 +4029,9 @@ distkv_future *distkv_client_access_list_json_async(const distkv_client *client,
                                                     const distkv_options *options);
 
 /**
- * Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
- * partition are atomic. By default the keys of one root partition (one that the cluster was created with) are,
- * which costs a transaction once it has split. Default: false; always true with partitions=auto.
- * Since API version 8.
+ * Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one
+ * partition are atomic, which avoids a transaction. The call then fails only if it has for every key, so check its
+ * answers with distkv_answers_check. Default: false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -4099,7 +4040,7 @@ distkv_error *distkv_options_set_by_partition(distkv_options *options,
 
 /**
  * Scaling: the new number of replicas per partition, 1 to 9. distkv_options_set_replication_factor does not
- * affect a running cluster. Default: unchanged. Since API version 8.
+ * affect a running cluster. Default: unchanged.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -4108,7 +4049,7 @@ distkv_error *distkv_options_set_target_replication_factor(distkv_options *optio
 
 /**
  * Scaling: whether partitions split automatically. Default: unchanged (true in a new cluster, unless it was
- * created with a partition count or below feature level 6). Since API version 8.
+ * created with a partition count).
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -4117,7 +4058,7 @@ distkv_error *distkv_options_set_auto_split(distkv_options *options,
 
 /**
  * Scaling: the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB. Default: unchanged
- * (1 GiB in a new cluster). Since API version 8.
+ * (1 GiB in a new cluster).
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -4125,16 +4066,15 @@ distkv_error *distkv_options_set_split_size(distkv_options *options,
                                             uint64_t bytes);
 
 /**
- * Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
+ * Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
-distkv_error *distkv_options_set_backup_rate(distkv_options *options,
-                                             uint64_t bytes_per_second);
+distkv_error *distkv_options_set_backup_rate(distkv_options *options, uint64_t bytes_per_second);
 
 /**
  * Restore: new revisions and fencing tokens are higher than this, and always higher than those of the backup.
- * Default: 0. Since API version 6.
+ * Default: 0.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -4142,9 +4082,18 @@ distkv_error *distkv_options_set_revision_floor(distkv_options *options,
                                                 uint64_t revision);
 
 /**
+ * Restore: whether to restore the backup's access tokens, including any that have been revoked since, or to leave
+ * them out. There is no default: until this is set, a backup that has tokens is refused.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_keep_tokens(distkv_options *options,
+                                             bool keep_tokens);
+
+/**
  * Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
  * start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and
- * synced. Since API version 6.
+ * synced.
  *
  * @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
  * @param options The backup rate and the timeout of each request, NULL for the defaults. Read during the call
@@ -4155,7 +4104,7 @@ distkv_error *distkv_options_set_revision_floor(distkv_options *options,
  *                failure. Free it with distkv_bytes_free. May be NULL.
  * @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be created, is being written, or exists and is not
  * a backup), DISTKV_PERMISSION_DENIED (no role `admin` or `distkv:backup`), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT,
- * DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (a node runs an older version), DISTKV_CLOSED, DISTKV_FORKED,
+ * DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED,
  * DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
  */
 distkv_error *distkv_client_backup(const distkv_client *client,
@@ -4164,7 +4113,7 @@ distkv_error *distkv_client_backup(const distkv_client *client,
                                    distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_backup, with the same arguments. Since API version 6.
+ * Asynchronous form of distkv_client_backup, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -4173,7 +4122,7 @@ distkv_future *distkv_client_backup_async(const distkv_client *client,
                                           const distkv_options *options);
 
 /**
- * Reads a backup file completely and checks it. Needs no node. Since API version 6.
+ * Reads a backup file completely and checks it. Needs no node.
  *
  * @param path The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
  * @param json Receives a summary, as in distkv_client_backup. May be NULL.
@@ -4185,7 +4134,7 @@ distkv_error *distkv_verify_backup(const char *path,
                                    distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_verify_backup, with the same arguments. Since API version 6.
+ * Asynchronous form of distkv_verify_backup, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -4194,15 +4143,15 @@ distkv_future *distkv_verify_backup_async(const char *path);
 /**
  * Restores a backup file into a running cluster that has never been written to. The cluster may be in memory.
  * The file is verified first. Other calls fail with DISTKV_UNAVAILABLE until the restore is complete; after an
- * interruption, call this again. Since API version 6.
+ * interruption, call this again.
  *
  * @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
- * @param options The revision floor and the timeout of each request, NULL for the defaults. Read during the
- *                call only.
+ * @param options The revision floor, whether to keep tokens, and the timeout of each request. NULL for the
+ *                defaults. Read during the call only.
  * @param json    Receives a summary, as in distkv_client_backup. May be NULL.
  * @return As distkv_verify_backup and distkv_client_put; DISTKV_INVALID_ARGUMENT also if the cluster has been
- * written to or has fewer partitions than the backup; DISTKV_PERMISSION_DENIED unless the caller is an
- * administrator; DISTKV_UNSUPPORTED below feature level 5. Thread-safe.
+ * written to; DISTKV_PERMISSION_DENIED unless the caller is an
+ * administrator. Thread-safe.
  */
 distkv_error *distkv_client_restore(const distkv_client *client,
                                     const char *path,
@@ -4210,7 +4159,7 @@ distkv_error *distkv_client_restore(const distkv_client *client,
                                     distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_restore, with the same arguments. Since API version 6.
+ * Asynchronous form of distkv_client_restore, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -4220,11 +4169,11 @@ distkv_future *distkv_client_restore_async(const distkv_client *client,
 
 /**
  * Restores a backup file into a data directory. A node started on it is the first of a new cluster, which
- * others join. On failure or cancellation, what was written is removed. Since API version 6.
+ * others join. On failure or cancellation, what was written is removed.
  *
  * @param path     The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
  * @param data_dir The directory to create. NUL-terminated; need not be UTF-8. Borrowed for the call.
- * @param options  The revision floor, the partitions (default and minimum: the backup's) and the replication
+ * @param options  The revision floor, whether to keep tokens, the partitions (default: the backup's) and the replication
  *                 factor (default: the backup's). NULL for the defaults. Read during the call only.
  * @param json     Receives a summary, as in distkv_client_backup. May be NULL.
  * @return As distkv_verify_backup; DISTKV_INVALID_ARGUMENT also if the directory is in use or holds a node's
@@ -4236,7 +4185,7 @@ distkv_error *distkv_restore(const char *path,
                              distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_restore, with the same arguments. Since API version 6.
+ * Asynchronous form of distkv_restore, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
@@ -4353,7 +4302,7 @@ distkv_error *distkv_future_get_json(const distkv_future *future,
 
 /**
  * Takes the result of distkv_client_create_token_async, distkv_client_enqueue_async or distkv_node_metrics_async.
- * Blocks until the future is complete. Since API version 3.
+ * Blocks until the future is complete.
  *
  * @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.
@@ -4364,7 +4313,7 @@ distkv_error *distkv_future_get_text(const distkv_future *future,
                                      distkv_bytes **text);
 
 /**
- * Takes the result of distkv_client_increment_async. Blocks until the future is complete. Since API version 4.
+ * Takes the result of distkv_client_increment_async. Blocks until the future is complete.
  *
  * @param value Receives the new value, 0 on failure. May be NULL.
  * @return As distkv_client_increment; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -4374,7 +4323,7 @@ distkv_error *distkv_future_get_integer(const distkv_future *future,
 
 /**
  * Takes the result of distkv_client_count_async or distkv_client_delete_prefix_async. Blocks until the future is
- * complete. Since API version 4.
+ * complete.
  *
  * @param count Receives the number of keys, 0 on failure. May be NULL.
  * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -4399,7 +4348,7 @@ void distkv_future_free(distkv_future *future);
 
 /**
  * Sends the log records of all nodes and clients in this process to a callback. An earlier callback is removed as
- * by distkv_log_clear_callback. Since API version 3.
+ * by distkv_log_clear_callback.
  *
  * The callback runs on one library thread and may call the library. If it is slow, records are dropped and counted;
  * nodes never wait for it. A forked child starts without a callback. exit() discards queued records and waits up
@@ -4421,7 +4370,7 @@ distkv_error *distkv_log_set_callback(int level,
 /**
  * Removes the log callback, if any. Delivers queued records for up to a second, then waits for the callback to
  * return, so do not hold a lock that it needs. Inside the log callback it discards queued records and returns at
- * once. Either way the callback is not called again. Since API version 3.
+ * once. Either way the callback is not called again.
  *
  * @return NULL, or DISTKV_WOULD_DEADLOCK (inside a future's callback; nothing changes), DISTKV_INTERNAL.
  * Thread-safe.

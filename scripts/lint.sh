@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lints the files outside Rust that were added after the first release, committed or not. Older files are exempt,
-# also when they have been moved. Compiles every .proto file, old or new, with protoc. Changes nothing.
+# also when they have been moved. Compiles every .proto file, old or new, with protoc. Changes no source.
+# A linter is skipped if it has passed on the same inputs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -52,24 +53,18 @@ run_clang_tidy_rocksdb() {
         -std=c++20 -DNDEBUG -isystem "$(scripts/rocksdb.sh)/include"
 }
 
-# This takes minutes, so a pass is cached until the tool, its settings or any C or C++ file changes.
 run_clang_tidy_cpp() {
-    local inputs
-    mkdir -p dist/lint
-    printf '%s\0' "$@" >dist/lint/files
-    clang-tidy --version >dist/lint/version || return
-    inputs=$(git ls-files --cached --others --exclude-standard '*.[ch]' '*.[ch]pp' '*.clang-tidy' |
-        grep -vxFf <(git ls-files --deleted) | tr '\n' ' ')
-    scripts/cached.sh clang-tidy "$inputs scripts/lint.sh dist/lint/files dist/lint/version" dist/lint \
-        xargs --null --arg-file=dist/lint/files --max-procs="$(nproc)" -I{} clang-tidy --quiet {} -- -x c++ -std=c++17 -Iinclude
+    printf '%s\0' "$@" | xargs --null --max-procs="$(nproc)" -I{} clang-tidy --quiet {} -- -x c++ -std=c++17 -Iinclude
+}
+
+# Ends a linter that lacks its tool with 77, or with 1 if that is forbidden.
+skip() { # NAME REASON
+    scripts/skip.sh "$@" && return 77
 }
 
 run_jar() { # GROUP ARTIFACT VERSION CLASSIFIER ARGUMENT...
     local jar=$cache/$2-$3-$4.jar
-    if ! command -v mvn >/dev/null; then
-        scripts/skip.sh kotlin "$2 needs Java and Maven"
-        return
-    fi
+    command -v mvn >/dev/null || skip kotlin "$2 needs Java and Maven" || return
     [ -f "$jar" ] || mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
         "-Dartifact=$1:$2:$3:jar:$4" "-DoutputDirectory=$cache" || return
     java -jar "$jar" "${@:5}"
@@ -84,28 +79,49 @@ run_google_java_format() {
 }
 
 run_swift_format() {
-    if ! scripts/swift.sh swift format --version >/dev/null 2>&1; then
-        scripts/skip.sh swift 'there is no toolchain with swift-format'
-        return
-    fi
+    scripts/swift.sh swift format --version >/dev/null 2>&1 || skip swift 'there is no toolchain with swift-format' || return
     scripts/swift.sh swift format lint --strict "$@"
 }
 
 run_npm() { # PACKAGE@VERSION PROGRAM ARGUMENT...
-    if ! command -v npm >/dev/null; then
-        scripts/skip.sh npm "$2 needs Node.js and npm"
-        return
-    fi
+    command -v npm >/dev/null || skip npm "$2 needs Node.js and npm" || return
     npm exec --yes --prefer-offline --no-update-notifier "--package=$1" -- "${@:2}"
 }
 
 run_biome() { run_npm "@biomejs/biome@$biome_version" biome lint --error-on-warnings "$@"; }
 run_tsc() { run_npm "typescript@$typescript_version" tsc --noEmit --allowJs --checkJs --target es2022 "$@"; }
 
+# Hashes what a linter reads beside the files that it checks: its version and settings, and what those files may include.
+hash_of_context() { # TOOL
+    local patterns=(scripts/lint.sh)
+    case $1 in
+    protoc) protoc --version ;;
+    ruff | mypy) patterns+=('*.py' '*.pyi' '*ruff.toml' '*pyproject.toml' '*requirements*.txt') ;;
+    shellcheck) patterns+=('*.sh') && shellcheck --version ;;
+    clang_tidy_*) patterns+=('*.h' '*.hpp' '*.clang-tidy' scripts/rocksdb.sh) && clang-tidy --version ;;
+    ktlint) patterns+=('*.editorconfig') ;;
+    swift_format) patterns+=('*.swift-format' scripts/swift.sh) ;;
+    esac
+    [ "$1" != clang_tidy_rocksdb ] || scripts/rocksdb.sh
+    git ls-files -z --cached --others --exclude-standard "${patterns[@]}" | xargs --null sha256sum 2>/dev/null || true
+}
+
 failed=()
 lint() { # TOOL FILE...
-    printf 'lint: %s: %d files\n' "$1" $(($# - 1))
-    [ "$#" -eq 1 ] || "run_$1" "${@:2}" || failed+=("$1")
+    local passed=dist/lint/$1 inputs started=$SECONDS status=0
+    [ "$#" -gt 1 ] || return 0
+    inputs=$({ hash_of_context "$1" && sha256sum "${@:2}"; } | sha256sum)
+    if [ -e "$passed" ] && [ "$(<"$passed")" = "$inputs" ]; then
+        printf 'lint: %s: %d files, unchanged\n' "$1" $(($# - 1))
+        return
+    fi
+    "run_$1" "${@:2}" || status=$?
+    printf 'lint: %s: %d files, %d s\n' "$1" $(($# - 1)) $((SECONDS - started))
+    case $status in
+    0) mkdir -p dist/lint && echo "$inputs" >"$passed" ;;
+    77) ;;
+    *) failed+=("$1") ;;
+    esac
 }
 lint protoc "${protos[@]}"
 lint ruff "${python[@]}"

@@ -3,7 +3,6 @@
 #
 #   program   the `distkv` binary (default); if COMMIT is itself an executable, that is printed
 #   library   the C library, libdistkv.so.0
-#   uniffi    a directory with the generated Kotlin sources
 #   source    the source tree
 set -euo pipefail
 
@@ -12,7 +11,7 @@ fail() {
     exit 1
 }
 
-[ "$#" -ge 1 ] || fail 'usage: older.sh COMMIT [program|library|uniffi|source]'
+[ "$#" -ge 1 ] || fail 'usage: older.sh COMMIT [program|library|source]'
 [ "$#" -eq 1 ] && [ -f "$1" ] && [ -x "$1" ] && exec realpath "$1"
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -23,7 +22,7 @@ part=${2:-program}
 case $part in
 program) result=$cache/distkv ;;
 library) result=$cache/libdistkv.so.0 ;;
-uniffi | source) result=$cache/$part ;;
+source) result=$cache/$part ;;
 *) fail "unknown part '$part'" ;;
 esac
 
@@ -33,11 +32,12 @@ extract_source() {
     git archive "$commit" | tar -x -C "$cache/source.new"
     # Cargo puts no hash in the file name of a shared library, so under its own name the old one would overwrite the
     # current one in the shared build directory. The soname comes from build.rs and does not change.
-    sed -i "s/^name = \"distkv\"$/name = \"distkv_$commit\"/" "$cache/source.new/bindings/c/Cargo.toml"
+    sed -i -E "s/^name = \"(distkv|distkv_uniffi|distkv_native)\"$/name = \"\1_$commit\"/" \
+        "$cache/source.new"/{bindings/c,bindings/uniffi,python}/Cargo.toml
     mv "$cache/source.new" "$cache/source"
 }
 
-# Shares intermediate files with the current build, so dependencies are not compiled again. Those of workspace crates
+# Shares intermediate files with the quick build, so dependencies are not compiled again. Those of workspace crates
 # have a different hash in each source tree (see env.sh). Final artifacts go to a private directory.
 build() (
     # The current profiles, which end the manifest, replace the old ones: the dependencies were compiled with them.
@@ -47,27 +47,13 @@ build() (
     . scripts/env.sh
     export CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-$CARGO_TARGET_DIR}
     export CARGO_TARGET_DIR=$cache/target
-    # Workspace crates are not optimized: that takes minutes and changes no interface or format.
-    options=(--release --locked)
-    for package in kvcore distkv-standalone distkv-c distkv-uniffi; do
-        options+=(--config "profile.release.package.$package.opt-level=0")
-        options+=(--config "profile.release.package.$package.incremental=false")
-    done
-    out=$CARGO_TARGET_DIR/release
-    rm -rf "$cache/partial"
-    if [ "$part" = uniffi ]; then
-        # The generator only reads symbols, and an rlib has a hash in its file name.
-        cargo rustc "${options[@]}" -p distkv-uniffi --lib --crate-type rlib
-        cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin \
-            --out-dir "$cache/partial" "$out/libdistkv_uniffi.rlib"
-        mv "$cache/partial" "$cache/uniffi"
-    else
-        cargo build "${options[@]}" -p distkv-standalone -p distkv-c
-        strip --strip-debug -o "$cache/partial" "$out/libdistkv_$commit.so"
-        mv "$cache/partial" "$cache/libdistkv.so.0"
-        strip --strip-debug -o "$cache/partial" "$out/distkv"
-        mv "$cache/partial" "$cache/distkv"
-    fi
+    # The packages and the test target select the same features of the dependencies as `make test` does.
+    CARGO_INCREMENTAL=0 cargo build --locked --workspace --test tree --lib --bin distkv
+    out=$CARGO_TARGET_DIR/debug
+    strip --strip-debug -o "$cache/partial" "$out/libdistkv_$commit.so"
+    mv "$cache/partial" "$cache/libdistkv.so.0"
+    strip --strip-debug -o "$cache/partial" "$out/distkv"
+    mv "$cache/partial" "$cache/distkv"
     rm -rf "$cache/target"
 )
 

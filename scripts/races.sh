@@ -22,4 +22,4 @@ CARGO_TARGET_DIR=$cache/miri MIRIFLAGS=-Zmiri-disable-isolation \
 
 # The standard library has to be built with it, or each of its locks looks like a race.
 CARGO_TARGET_DIR=$cache/races RUSTFLAGS=-Zsanitizer=thread TSAN_OPTIONS=halt_on_error=1 \
-    cargo +nightly test --locked -Zbuild-std --target "$host" -p kvcore --no-default-features --lib
+    cargo +nightly test --locked -Zbuild-std --target "$host" -p 'kvcore*' --no-default-features --lib

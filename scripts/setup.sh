@@ -53,6 +53,7 @@ missing_packages() {
     have clang || printf 'clang\n'
     have cmake || printf 'cmake\n'
     have ninja || printf 'ninja-build\n'
+    have rsync || printf 'rsync\n'
     have pkg-config || printf 'pkg-config\n'
     [ -e /usr/include/lz4.h ] || printf 'liblz4-dev\n'
     have_libclang || printf 'libclang-dev\n'

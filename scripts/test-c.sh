@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks what was built into dist/ as somebody who writes C or C++ finds it: the library, the headers and
-# pkg-config. Then compiles and runs every example and test. With `--full` each also runs under valgrind and with the address
-# sanitizer, where a leak or a bad access is a failure. Two programs that are wrong on purpose show that these two see it.
+# pkg-config. Then compiles every example and test with gcc, and runs it. With `--full` each is also checked by clang, and
+# runs under valgrind and with the address sanitizer, where a leak or a bad access is a failure. Two programs that are wrong
+# on purpose show that these two see it. The headers are then also compiled in more standards.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 repo=$PWD
@@ -56,9 +57,26 @@ compile() { # SOURCE PROGRAM [OPTION...]
         clang+=(-fno-exceptions) gcc+=(-fno-exceptions)
     fi
     read -r -a flags < <(pkg-config --cflags --libs distkv)
-    "${clang[@]}" "${warnings[@]}" -fsyntax-only "$1" "${flags[@]:0:1}" &&
-        "${gcc[@]}" -g1 "${warnings[@]}" "$1" -o "$2" "${@:3}" \
-            -Wl,--as-needed "${flags[@]}" -lpthread -ldl "-Wl,-rpath,$dist/lib"
+    if $full; then
+        "${clang[@]}" "${warnings[@]}" -fsyntax-only "$1" "${flags[@]:0:1}" || return
+    fi
+    "${gcc[@]}" -g1 "${warnings[@]}" "$1" -o "$2" "${@:3}" \
+        -Wl,--as-needed "${flags[@]}" -lpthread -ldl "-Wl,-rpath,$dist/lib"
+}
+
+# The programs load the shared library, so they are compiled again only if their source, a header or the compiler has changed.
+headers=$({ gcc --version && find "$dist/include" bindings/c/tests -name '*.h*' -exec cat {} + && cat scripts/test-c.sh "$PKG_CONFIG_PATH/distkv.pc"; } | sha256sum)
+compiled=$dist/c-tests/${headers%% *}
+[ -d "$compiled" ] || rm -rf "$dist/c-tests"
+mkdir -p "$compiled"
+compile_once() { # SOURCE PROGRAM
+    local hash
+    hash=$(sha256sum <"$1")
+    local kept=$compiled/${hash%% *}
+    if $full || [ ! -e "$kept" ]; then
+        compile "$1" "$kept.$BASHPID" && mv "$kept.$BASHPID" "$kept" || return
+    fi
+    cp "$kept" "$2" && chmod +x "$2"
 }
 compile_static() {
     local cflags libs
@@ -113,9 +131,11 @@ caught() { # CODE WORDS COMMAND...
 attempt 'soname, never unmapped' dynamic || true
 attempt 'exported symbols' symbols --dynamic libdistkv.so || true
 attempt 'global symbols of the static library' symbols --extern-only libdistkv.a || true
-attempt 'header alone, in C99, C11, C++11 and C++17, with gcc and clang' header_alone || true
-attempt 'discarding the results of keys is a warning' discarded_answers || true
-attempt 'conversions compile in C++17, C++20 and C++23' other_standards || true
+if $full; then
+    attempt 'header alone, in C99, C11, C++11 and C++17, with gcc and clang' header_alone || true
+    attempt 'discarding the results of keys is a warning' discarded_answers || true
+    attempt 'conversions compile in C++17, C++20 and C++23' other_standards || true
+fi
 
 # Of its own, the sanitizer ends a program with 1, which a test might do as well.
 export ASAN_OPTIONS=exitcode=23
@@ -158,7 +178,7 @@ examine() { # SOURCE
     path=$(realpath "$source")
     source=${source/#"$work/docs/"/docs: }
     program=$(mktemp "$work/program.XXXXXX")
-    attempt "$source compiles" compile "$path" "$program" || return 0
+    attempt "$source compiles" compile_once "$path" "$program" || return 0
     attempt "$source" "${run[@]}" "$program" || true
     $full || return 0
     attempt "$source, valgrind" "${run[@]}" "${memcheck[@]}" "$program" || true

@@ -23,7 +23,7 @@ fail() {
     exit 1
 }
 
-cargo package --quiet --locked --allow-dirty -p kvcore -p distkv
+cargo package --quiet --locked --allow-dirty -p 'kvcore*' -p distkv
 echo 'ok      cargo package'
 
 cargo new --quiet --vcs none "$work/quickstart"
@@ -31,7 +31,7 @@ cd "$work/quickstart"
 cp "$root/Cargo.lock" .
 cargo add --quiet distkv --no-default-features --features serde --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)"
 cargo add --quiet tokio --features macros,rt-multi-thread,signal
-printf '\n[features]\ndefault = ["distkv/rocksdb"]\n' >>Cargo.toml
+printf '\n[features]\ndefault = ["distkv/default"]\n' >>Cargo.toml
 # All of the guide's examples compile, and its quick start runs.
 awk 'BEGIN { print "#![allow(dead_code)]" } /^```$/ { on = 0 } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
 cp -r "$root/bindings/rust/examples" .

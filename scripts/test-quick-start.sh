@@ -61,7 +61,7 @@ wait_until has_printed $! peer
 peer=$(sed -n 's/^ready .*listen=\([^ ]*\).*/\1/p' peer.out)
 [ -n "$peer" ] || fail 'the peer did not start'
 run_until_sigterm service \
-    "distkv://$work/shop?cluster_name=shop&peers=$peer&secret_file=$work/shop.secret&listen=127.0.0.1:0&http_listen=127.0.0.1:0"
+    "distkv://$work/shop?cluster_name=shop&peers=$peer&ephemeral=true&secret_file=$work/shop.secret&listen=127.0.0.1:0&http_listen=127.0.0.1:0"
 
 # An instance that has not drained remains a member.
 ask() { "$distkv" "$@" --endpoints "$peer" --secret-file shop.secret; }

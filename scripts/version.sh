@@ -24,5 +24,5 @@ update() { # FILE PATTERN, which matches the text before the version
 for file in bindings/uniffi/kotlin/pom.xml examples/{java,polyglot/kotlin}/pom.xml docs/kotlin.md; do
     update "$file" '<artifactId>distkv</artifactId>\s*<version>'
 done
-update Cargo.toml 'path = "kvcore", version = "='
+update Cargo.toml 'path = "kvcore[a-z/]*", version = "='
 update README.md '- Version '

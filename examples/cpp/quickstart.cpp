@@ -43,6 +43,7 @@ static std::optional<std::string> take_job(const distkv::client &client, const s
 int main(int count, char **arguments)
 try {
     distkv::node_options options;
+    options.settings = {{"in_memory", "true"}}; // a member without a data directory must say so
     options.join.assign(arguments + 1, arguments + count);
     distkv::node node = distkv::node::open(options).value();
     distkv::client client = node.client().value();

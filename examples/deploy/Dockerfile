@@ -11,7 +11,11 @@ RUN --mount=type=cache,target=/root/.cache/distkv --mount=type=cache,target=/usr
     && install "$CARGO_TARGET_DIR/release/distkv" /usr/local/bin/distkv
 
 FROM debian:bookworm-slim
-RUN install -d -o 10001 -g 10001 -m 700 /var/lib/distkv
+# The CA certificates verify the object store of an archive or a backup.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/* \
+    && install -d -o 10001 -g 10001 -m 700 /var/lib/distkv
 COPY --from=build /usr/local/bin/distkv /usr/local/bin/distkv
 USER 10001:10001
 ENV DISTKV_DATA_DIR=/var/lib/distkv

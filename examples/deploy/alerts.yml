@@ -164,7 +164,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no recent backup"
-          description: Check the job that runs `distkv backup`. Backups are recorded from feature level 10 on.
+          description: Check the job that runs `distkv backup`.
 
       - alert: DistkvArchiveLag
         expr: min by (job) (distkv_archive_lag_seconds) > 90

@@ -1,3 +1,4 @@
+# The pods become ready only once the archive exists: see kubernetes-create-archive.yaml and docs/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,8 +34,11 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: shop-archive
+  # Selects it for the Job that creates the archive, before the pods exist.
+  labels: {component: archive}
 spec:
-  # Any pod may write it. With a bucket, set archive=s3://BUCKET/PREFIX and remove this claim.
+  # User 10001 must be able to write the volume: fsGroup does not apply to most that are ReadWriteMany.
+  # With a bucket, set archive=s3://BUCKET/PREFIX and remove this claim.
   accessModes: [ReadWriteMany]
   resources:
     requests: {storage: 20Gi}
@@ -72,6 +76,8 @@ spec:
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
+          # Without this, a drain that leaves two machines puts two replicas on one, and its crash loses the quorum.
+          minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector:
@@ -99,7 +105,7 @@ spec:
             - name: LOCATION
               value: "distkv:///var/lib/distkv/data?cluster_name=shop.$(NAMESPACE)&zone=$(NODE_NAME)\
                 &peers=shop-peers.$(NAMESPACE).svc:7400&drain_timeout=25s\
-                &secret_file=/etc/distkv/secret/shop&archive=/var/backups/distkv/archive"
+                &secret_file=/run/secrets/shop&archive=/var/backups/distkv/archive"
           ports:
             - {name: web, containerPort: 8000}
             - {name: grpc, containerPort: 7400}
@@ -108,10 +114,13 @@ spec:
             # /servez may pass while the application is still loading.
             httpGet: {path: /started, port: web}
             periodSeconds: 2
-            failureThreshold: 60
+            # It never gives up: pods that are killed while they wait for each other might never all run at once.
+            failureThreshold: 2147483647
           livenessProbe:
-            # Not /livez: its port closes while the node changes workers, and between attempts to start.
-            tcpSocket: {port: web}
+            # Not tcpSocket: the kernel accepts connections for a frozen process too.
+            # The port closes briefly while the node changes workers, so only a minute of failures counts.
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
@@ -134,7 +143,8 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/distkv}
             - {name: archive, mountPath: /var/backups/distkv}
-            - {name: secret, mountPath: /etc/distkv/secret, readOnly: true}
+            # A directory with one file. Kubernetes would not update a file that is mounted with subPath.
+            - {name: secret, mountPath: /run/secrets/shop, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
         # No sizeLimit: the pods that store data would exceed it, and be evicted, at the same time.

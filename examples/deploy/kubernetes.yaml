@@ -59,7 +59,6 @@ spec:
           args:
             - serve
             - --bootstrap-expect=3
-            - --partitions=auto
             - --advertise=$(POD_NAME).$(DOMAIN):7400
             - --join=distkv-0.$(DOMAIN):7400,distkv-1.$(DOMAIN):7400,distkv-2.$(DOMAIN):7400
           env:
@@ -74,8 +73,11 @@ spec:
             - {name: DISTKV_HTTP_LISTEN, value: "0.0.0.0:7480"}
             - {name: DISTKV_DATA_DIR, value: /var/lib/distkv/data}
             - {name: DISTKV_TLS_DIR, value: /etc/distkv/tls}
-            - {name: DISTKV_START_TIMEOUT, value: "600"}
+            # Pods that give up waiting restart with a growing delay, and might never all run at once.
+            - {name: DISTKV_START_TIMEOUT, value: "86400"}
             - {name: DISTKV_LOG_FORMAT, value: json}
+            # For `kubectl exec distkv-0 -- distkv health`. The certificate has this name, and not 127.0.0.1.
+            - {name: DISTKV_ENDPOINTS, value: "$(POD_NAME).$(DOMAIN):7400"}
           ports:
             - {name: grpc, containerPort: 7400}
             - {name: http, containerPort: 7480}

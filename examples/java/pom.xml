@@ -11,7 +11,7 @@
     <dependency>
       <groupId>io.distkv</groupId>
       <artifactId>distkv</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
     </dependency>
   </dependencies>
   <build>

@@ -82,11 +82,9 @@ def run(home: Path, binary: Path, all_records: Sequence[Record], threads: int) -
         for member in cluster:
             say(f"{member.name} is ready: node {member.id} at {member.address}")
 
-        victim = max(cluster, key=lambda member: status_of(member).leaders)
-        survivors = [member for member in cluster if member is not victim]
-        replicas = status_of(victim).replicas
         with distkv.connect(",".join(member.address for member in cluster)) as client:
-            write_and_kill(client, all_records, threads, members, victim, result)
+            victim = write_and_kill(client, all_records, threads, members, cluster, result)
+        survivors = [member for member in cluster if member is not victim]
 
         for member in survivors:
             with distkv.connect(member.address) as client:
@@ -94,7 +92,7 @@ def run(home: Path, binary: Path, all_records: Sequence[Record], threads: int) -
 
         say(f"starting {victim.name} again, on the data it left")
         back = members.restart(victim, [member.address for member in survivors])
-        wait_until_settled([back], lambda status: status.replicas == replicas and not status.lagging)
+        wait_until_settled([back], lambda status: status.replicas == status.partitions and not status.lagging)
         sample = random.sample(all_records, min(SAMPLE, len(all_records)))
         with distkv.connect(back.address) as client:
             read_and_compare(client, back, sample, threads, result)
@@ -148,22 +146,23 @@ def write_and_kill(
     all_records: Sequence[Record],
     threads: int,
     members: Members,
-    victim: Member,
+    cluster: Sequence[Member],
     result: Result,
-) -> None:
-    """Writes all records, and kills a node when half of them are written."""
+) -> Member:
+    """Writes all records, and kills a leader when half of them are written. Returns that member."""
     say(f"writing {len(all_records):,} records with {threads} threads")
-    began, killed = time.monotonic(), False
+    began = time.monotonic()
+    victim: Member | None = None
     with progress("writing", len(all_records)) as bar, Writers(client, all_records, threads) as writers:
         over = False
         while not over:
             over = writers.wait(0.02)
             done = len(writers.acknowledged) + len(writers.refused)
             bar.update(done - bar.n)
-            if not killed and 2 * done >= len(all_records):
+            if victim is None and 2 * done >= len(all_records):
+                victim = max(cluster, key=lambda member: status_of(member).leaders)
                 writers.lose_leader()
                 members.kill(victim)
-                killed = True
                 say(f"killed {victim.name}, which led the most partitions")
         took = time.monotonic() - began
     result.acknowledged = len(writers.acknowledged)
@@ -171,6 +170,8 @@ def write_and_kill(
     result.writes_a_second = result.acknowledged / took
     for key, error in itertools.islice(writers.refused.items(), 10):
         say(f"not acknowledged: {key}: {error!r}")
+    assert victim is not None
+    return victim
 
 
 def read_and_compare(

@@ -14,7 +14,7 @@ import distkv
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--data-dir", help="where the data is [default: in memory]")
+    parser.add_argument("--data-dir", required=True, help="where the data is")
     parser.add_argument("--listen", default="127.0.0.1:0", metavar="IP:PORT")
     parser.add_argument("--join", default="", metavar="HOST:PORT,..", help="members of the cluster")
     options = parser.parse_args()

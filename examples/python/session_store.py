@@ -36,7 +36,7 @@ class Sessions:
             return None if old is None else json.dumps(json.loads(old) | {field: value})
 
         # A `put` with `keep_ttl` would create an ended session again, as a permanent key.
-        return self._db.update(f"sessions/{token}", change, keep_ttl=True) is not None
+        return self._db.update(f"sessions/{token}", change) is not None
 
     def logout(self, token: str) -> None:
         self._db.delete(f"sessions/{token}")

@@ -26,11 +26,10 @@ public:
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
-    /// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-    /// set only if the key has no expiry yet, so later increments do not extend it.
+    /// By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet,
+    /// so later increments do not extend it.
     ///
-    /// errc::invalid_argument if the value is not such an integer or the sum overflows; errc::unsupported below
-    /// feature level 3.
+    /// errc::invalid_argument if the value is not such an integer or the sum overflows.
     result<std::int64_t> increment(slice key, std::int64_t by = 1, time_limit timeout = {}) const
     {
         int64_t output{};
@@ -68,8 +67,9 @@ public:
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with errc::invalid_argument unless `allow_all` is set. That
-    /// includes held locks, with a warning.
+    /// It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/`
+    /// or `_queues/`. An empty prefix deletes all other keys, and fails with errc::invalid_argument unless
+    /// `allow_all` is set.
     result<std::uint64_t> erase_prefix(slice prefix, bool allow_all = false, time_limit timeout = {}) const
     {
         uint64_t output{};
@@ -86,8 +86,9 @@ public:
         });
     }
 
-    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-    /// atomic. The timeout applies to each page.
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+    /// those of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each
+    /// page.
     ///
     /// An empty prefix fails with errc::invalid_argument unless `allow_all` is set.
     result<std::uint64_t> erase_prefix_keeping_locks(
@@ -147,8 +148,7 @@ public:
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
     /// succeeds. For administrators only.
     ///
-    /// errc::invalid_argument if the prefix has keys, is reserved or overlaps another rule; errc::unsupported
-    /// below feature level 9.
+    /// errc::invalid_argument if the prefix has keys, is reserved or overlaps another rule.
     result<void> colocate(slice prefix, std::uint32_t segments = 1, time_limit timeout = {}) const
     {
         return outcome(settings(timeout).call([&](const distkv_options *given) {
@@ -185,8 +185,7 @@ public:
     /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
     /// created.
     ///
-    /// errc::invalid_argument for a name that is empty, has a "/" or more than 200 bytes; errc::unsupported below
-    /// feature level 9.
+    /// errc::invalid_argument for a name that is empty, has a "/" or more than 200 bytes.
     result<std::string> enqueue(
         slice queue,
         slice value,
@@ -460,8 +459,6 @@ public:
 
     /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
     ///
-    /// errc::unsupported if that node is too old to report them.
-    ///
     /// distkv_client_ring_json describes the arguments and the JSON.
     result<std::string> ring_json() const
     {
@@ -483,7 +480,7 @@ public:
     /// nothing. The first added node is called "new-1".
     ///
     /// errc::not_found for an unknown id; errc::invalid_argument for a weight out of range, or if no node would
-    /// remain; errc::unsupported if the responding node is too old.
+    /// remain.
     ///
     /// distkv_client_plan_json describes the arguments and the JSON.
     result<std::string> plan_json(
@@ -552,7 +549,7 @@ public:
     /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
     /// Does nothing if it is not leaving.
     ///
-    /// errc::not_found if it has already left; errc::unsupported below feature level 11.
+    /// errc::not_found if it has already left.
     result<void> cancel_leave(const std::string &node, time_limit timeout = {}) const
     {
         return outcome(settings(timeout).call([&](const distkv_options *given) {
@@ -770,8 +767,6 @@ public:
     /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
     /// stage is "waiting", "copying" or "finishing".
     ///
-    /// errc::unsupported if the responding node is too old to split.
-    ///
     /// distkv_client_scaling_json describes the arguments and the JSON.
     result<std::string> scaling_json(time_limit timeout = {}) const
     {
@@ -793,7 +788,7 @@ public:
     /// MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
     /// ring_json shows progress.
     ///
-    /// errc::invalid_argument for a setting out of range; errc::unsupported below feature level 6.
+    /// errc::invalid_argument for a setting out of range.
     ///
     /// distkv_client_rescale describes the arguments and the JSON.
     result<std::string> rescale(const scaling_options &change = {}) const
@@ -815,8 +810,7 @@ public:
     /// Splits a partition in two. Returns once the request is committed; scaling_json shows progress. Does
     /// nothing if the partition has split already. Partitions cannot be merged.
     ///
-    /// errc::not_found if there is no such partition; errc::invalid_argument if it cannot be split further;
-    /// errc::unsupported below feature level 6.
+    /// errc::not_found if there is no such partition; errc::invalid_argument if it cannot be split further.
     result<void> split(std::uint32_t partition, time_limit timeout = {}) const
     {
         return outcome(settings(timeout).call([&](const distkv_options *given) {
@@ -863,8 +857,8 @@ public:
     /// letters, digits and "-_.@:".
     ///
     /// All changes to users, roles and tokens fail with errc::permission_denied unless the caller is an
-    /// administrator, with errc::invalid_argument for a malformed or built-in name, with errc::too_large at the
-    /// limit of the policy's size, and with errc::unsupported before an upgrade is finalized.
+    /// administrator, with errc::invalid_argument for a malformed or built-in name, and with errc::too_large at
+    /// the limit of the policy's size.
     result<void> add_user(const std::string &user, time_limit timeout = {}) const
     {
         return outcome(settings(timeout).call([&](const distkv_options *given) {

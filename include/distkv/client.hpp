@@ -63,8 +63,7 @@ public:
     }
 
     /// Opens a store in a directory: starts a node in this process, and returns a client of it. Closing or destroying
-    /// the client stops the node. `named` sets node options by name. Unless "listen" is set, the node serves only this
-    /// OS user.
+    /// the client stops the node. `named` sets node options by name.
     static result<client> open(const std::string &data_dir, const named_settings &named = {})
     {
         distkv_client *opened = nullptr;
@@ -210,7 +209,7 @@ public:
     }
 
     /// Reads many keys, given as a braced list or a range of elements convertible to slice, such as
-    /// std::vector<std::string>. Keys of one root partition are read from one point-in-time view, up to 4 MiB.
+    /// std::vector<std::string>. They are read at one instant, unless the read is stale.
     template <class Keys = std::initializer_list<slice>>
     result<answers<std::optional<value>>> get_many(const Keys &keys, const read_options &options = {}) const
     {
@@ -233,7 +232,7 @@ public:
     }
 
     /// Sets the values of many keys: pairs in braces, or a range of pairs, such as std::map<std::string, std::string>.
-    /// Returns a result with the new revision for each; `all()` fails if one does. As `batch`, with only puts.
+    /// Returns a result with the new revision for each; `all()` gives the plain values. As `batch`, with only puts.
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     result<answers<std::uint64_t>> put_many(const Pairs &pairs, time_limit timeout = {}) const
     {
@@ -267,8 +266,8 @@ public:
             });
     }
 
-    /// Applies a batch. Changes within one root partition are atomic; root partitions are independent of each other.
-    /// Each change has its own result; `all()` fails if one does. The batch itself is not modified.
+    /// Applies a batch. It makes all changes or none.
+    /// Each change has its own result, and `all()` gives their plain values. The batch itself is not modified.
     result<answers<change>> batch(const distkv::batch &changes, time_limit timeout = {}) const
     {
         distkv_answers *made = nullptr;

@@ -33,8 +33,7 @@ struct key_ttl {
 
 namespace detail {
 
-/// These methods need feature level 4. A TTL is positive and at most 100 years; that of a lease or lock is at least 100
-/// ms.
+/// A TTL is positive and at most 100 years; that of a lease or lock is at least 100 ms.
 template <class Client>
 class coordination_methods {
 public:

@@ -45,14 +45,18 @@ public:
 
     /// Returns the job to the end of its queue after a delay. After its last attempt it goes to the dead-letter list
     /// instead. errc::conflict if the claim has ended.
-    result<void> retry(std::chrono::milliseconds delay = {}) const
+    result<void> retry(std::chrono::milliseconds delay) const
     {
         return detail::outcome(distkv_job_retry(handle(), detail::to_ttl(delay)));
     }
-    future<void> retry_async(std::chrono::milliseconds delay = {}) const
+    future<void> retry_async(std::chrono::milliseconds delay) const
     {
         return {distkv_job_retry_async(handle(), detail::to_ttl(delay)), detail::take_nothing};
     }
+
+    /// The same with the claim's backoff as the delay.
+    result<void> retry() const { return fail(""); }
+    future<void> retry_async() const { return fail_async(""); }
 
     /// As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps the text.
     result<void> fail(const std::string &text) const { return detail::outcome(distkv_job_fail(handle(), text.c_str())); }

@@ -70,7 +70,7 @@ struct fence {
 };
 
 /// The options of client::put_with, put_many_with, update_with and increment_with, which reject the options that they
-/// cannot apply. Without `ttl`, `lease` or `keep_ttl` the key does not expire, even if it did before.
+/// cannot apply. Without `ttl`, `lease` or `keep_ttl`, a put removes the key's expiry, and an update or increment keeps it.
 struct put_options {
     /// The key is deleted after this time. Cannot be combined with a lease.
     std::optional<std::chrono::milliseconds> ttl = {};
@@ -120,7 +120,7 @@ struct claim_options {
     time_limit wait = {};
     /// How long the claim lasts without renewal; at least 100 ms.
     std::chrono::milliseconds ttl = std::chrono::seconds(30);
-    /// A job that was claimed this often, 5 by default, and not acknowledged goes to the dead-letter list.
+    /// A job that was claimed this often, 25 by default, and not acknowledged goes to the dead-letter list.
     std::optional<std::uint32_t> max_attempts = {};
     /// Only job::renew renews the claim, so a consumer that hangs loses it.
     bool manual_renewal = false;
@@ -128,7 +128,7 @@ struct claim_options {
 
 /// The delays between the attempts of a job, for queue::claim_with.
 struct backoff_options {
-    /// The delay after the first failure; none by default. It doubles with each attempt, and jitter takes off up to half.
+    /// The delay after the first failure: 1 s by default. It doubles with each attempt, and jitter takes off up to half.
     std::optional<std::chrono::milliseconds> backoff = {};
     /// The delay at which the doubling stops: 10 minutes by default.
     std::optional<std::chrono::milliseconds> max_backoff = {};
@@ -241,12 +241,15 @@ struct backup_options {
 struct restore_options {
     /// New revisions and fencing tokens are higher than this, and always higher than those of the backup.
     std::optional<std::uint64_t> revision_floor = {};
-    /// For a data directory: the partition count, at least the backup's. Default: the backup's.
+    /// For a data directory: the partition count. Default: the backup's.
     std::optional<std::uint32_t> partitions = {};
     /// For a data directory: the replication factor. Default: the backup's.
     std::optional<std::uint32_t> replication_factor = {};
     /// For a running cluster: the timeout of each request.
     time_limit timeout = {};
+    /// Whether to restore the backup's access tokens, including any that have been revoked since. A backup that has
+    /// tokens is refused until this is set.
+    std::optional<bool> keep_tokens = {};
 };
 
 } // namespace distkv

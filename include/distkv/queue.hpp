@@ -102,7 +102,7 @@ public:
         return claim_with_async(options, {});
     }
 
-    /// The same, with a backoff that applies if the job fails or is destroyed unfinished.
+    /// The same, with another backoff, which applies if the job fails or is destroyed unfinished.
     result<std::optional<job>> claim_with(const claim_options &options, const backoff_options &delays) const
     {
         distkv_job *claimed = nullptr;

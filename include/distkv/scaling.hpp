@@ -1,4 +1,4 @@
-/// Multi-key calls that are atomic per current partition.
+/// Multi-key calls that are atomic only per partition.
 
 #ifndef DISTKV_SCALING_HPP
 #define DISTKV_SCALING_HPP

@@ -193,6 +193,7 @@ public:
     {
         within(options.timeout);
         set(distkv_options_set_revision_floor, options.revision_floor);
+        set(distkv_options_set_keep_tokens, options.keep_tokens);
         set(distkv_options_set_partitions, options.partitions);
         set(distkv_options_set_replication_factor, options.replication_factor);
     }

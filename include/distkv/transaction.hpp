@@ -286,7 +286,7 @@ private:
     std::exception_ptr thrown_;
 };
 
-/// The methods of distkv::client for transactions and counters. They need feature level 3.
+/// The methods of distkv::client for transactions and counters.
 template <class Client>
 class transaction_methods {
 public:

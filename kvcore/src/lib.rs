@@ -1,29 +1,9 @@
-//! distkv: a strongly consistent, distributed key-value store inside the process that uses it.
+//! The core of distkv, a strongly consistent, distributed key-value store inside the process that uses it.
+//!
+//! Rust programs use the `distkv` crate. This one is the facade below it: its [`api`] is all that the bindings and the `distkv`
+//! command see of the core. It adds what a library needs in another program's process, such as settings by name, threads of its
+//! own, callbacks, and care for forks and exits.
+//!
+//! The store itself is in the internal crates `kvcore-*`, which `docs/architecture.md` introduces. They change in any release.
 
 pub mod api;
-#[doc(hidden)]
-pub mod archive;
-#[doc(hidden)]
-pub mod backup;
-#[doc(hidden)]
-pub mod client;
-#[doc(hidden)]
-pub mod engine;
-#[doc(hidden)]
-pub mod metadata;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod partition;
-#[doc(hidden)]
-pub mod placement;
-#[doc(hidden)]
-pub mod raft;
-mod renamed;
-#[doc(hidden)]
-pub mod rpc;
-mod tasks;
-#[doc(hidden)]
-pub mod types;
-#[doc(hidden)]
-pub mod wal;

@@ -18,9 +18,17 @@ class BackupMethods:
         """Writes a backup of the whole cluster at one instant to a file."""
         return cast(BackupInfo, await self._client.backup(path, rate=rate, timeout=timeout))
 
-    async def restore(self, path: FilePath, *, revision_floor: int = 0, timeout: Duration | None = None) -> BackupInfo:
+    async def restore(
+        self,
+        path: FilePath,
+        *,
+        revision_floor: int = 0,
+        keep_tokens: bool | None = None,
+        timeout: Duration | None = None,
+    ) -> BackupInfo:
         """Restores a backup file into this cluster, which must never have been written to."""
-        return cast(BackupInfo, await self._client.restore(path, revision_floor=revision_floor, timeout=timeout))
+        info = await self._client.restore(path, revision_floor=revision_floor, keep_tokens=keep_tokens, timeout=timeout)
+        return cast(BackupInfo, info)
 
 
 async def restore(
@@ -30,10 +38,11 @@ async def restore(
     partitions: int | None = None,
     replication_factor: int | None = None,
     revision_floor: int = 0,
+    keep_tokens: bool | None = None,
 ) -> BackupInfo:
     """Restores a backup file into a data directory, for the first node of a new cluster. See `distkv.restore`."""
     awaited = _native.Awaited()
-    return await awaited.restore(path, data_dir, partitions, replication_factor, revision_floor)
+    return await awaited.restore(path, data_dir, partitions, replication_factor, revision_floor, keep_tokens)
 
 
 async def verify_backup(path: FilePath) -> BackupInfo:

@@ -48,11 +48,10 @@ class ForwardedMethods:
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
 
-        The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-        set only if the key has no expiry yet, so later increments do not extend it.
+        By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet,
+        so later increments do not extend it.
 
-        InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
-        feature level 3."""
+        InvalidArgumentError if the value is not such an integer or the sum overflows."""
         result: int = await self._client.increment(key, by, ttl=ttl, keep_ttl=keep_ttl, timeout=timeout)
         return result
 
@@ -73,16 +72,18 @@ class ForwardedMethods:
         """Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
         deleted. The timeout applies to each page.
 
-        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
-        includes held locks, with a warning."""
+        It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/`
+        or `_queues/`. An empty prefix deletes all other keys, and fails with InvalidArgumentError unless
+        `allow_all` is set."""
         result: int = await self._client.delete_prefix(prefix, allow_all=allow_all, timeout=timeout)
         return result
 
     async def delete_prefix_keeping_locks(
         self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
     ) -> int:
-        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-        atomic. The timeout applies to each page.
+        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+        those of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each
+        page.
 
         An empty prefix fails with InvalidArgumentError unless `allow_all` is set."""
         result: int = await self._client.delete_prefix_keeping_locks(prefix, allow_all=allow_all, timeout=timeout)
@@ -106,8 +107,7 @@ class ForwardedMethods:
         or transaction within a group involves only its partition. The rule is permanent, and repeating it
         succeeds. For administrators only.
 
-        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
-        feature level 9."""
+        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule."""
         await self._client.colocate(prefix, segments, timeout=timeout)
 
     async def colocations(self, *, timeout: Duration | None = None) -> list[Colocation]:
@@ -121,8 +121,7 @@ class ForwardedMethods:
         """Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
         created.
 
-        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
-        feature level 9."""
+        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes."""
         result: str = await self._client.enqueue(queue, value, delay=delay, timeout=timeout)
         return result
 
@@ -197,9 +196,7 @@ class ForwardedMethods:
         return result
 
     async def ring(self) -> Ring:
-        """Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
-
-        UnsupportedError if that node is too old to report them."""
+        """Returns the replicas and leaders per node and the moves in progress, as the responding node sees them."""
         result: Ring = await self._client.ring()
         return result
 
@@ -210,7 +207,7 @@ class ForwardedMethods:
         nothing. The first added node is called "new-1".
 
         NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-        remain; UnsupportedError if the responding node is too old."""
+        remain."""
         result: Plan = await self._client.plan(with_nodes=with_nodes, without_nodes=without_nodes, timeout=timeout)
         return result
 
@@ -235,7 +232,7 @@ class ForwardedMethods:
         """Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
         Does nothing if it is not leaving.
 
-        NotFoundError if it has already left; UnsupportedError below feature level 11."""
+        NotFoundError if it has already left."""
         await self._client.cancel_leave(node, timeout=timeout)
 
     async def remove(self, node: str, *, force: bool = False, timeout: Duration | None = None) -> None:
@@ -331,9 +328,7 @@ class ForwardedMethods:
 
     async def scaling(self, *, timeout: Duration | None = None) -> ScalingStatus:
         """Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
-        stage is "waiting", "copying" or "finishing".
-
-        UnsupportedError if the responding node is too old to split."""
+        stage is "waiting", "copying" or "finishing"."""
         result: ScalingStatus = await self._client.scaling(timeout=timeout)
         return result
 
@@ -349,7 +344,7 @@ class ForwardedMethods:
         MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
         `ring()` shows progress.
 
-        InvalidArgumentError for a setting out of range; UnsupportedError below feature level 6."""
+        InvalidArgumentError for a setting out of range."""
         result: Scaling = await self._client.rescale(
             replication_factor=replication_factor, auto_split=auto_split, split_size=split_size, timeout=timeout
         )
@@ -359,8 +354,7 @@ class ForwardedMethods:
         """Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
         if the partition has split already. Partitions cannot be merged.
 
-        NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further;
-        UnsupportedError below feature level 6."""
+        NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further."""
         await self._client.split(partition, timeout=timeout)
 
     async def plan_scaling(
@@ -390,8 +384,8 @@ class ForwardedMethods:
         letters, digits and "-_.@:".
 
         All changes to users, roles and tokens fail with PermissionDeniedError unless the caller is an
-        administrator, with InvalidArgumentError for a malformed or built-in name, with TooLargeError at the limit
-        of the policy's size, and with UnsupportedError before an upgrade is finalized."""
+        administrator, with InvalidArgumentError for a malformed or built-in name, and with TooLargeError at the
+        limit of the policy's size."""
         await self._client.add_user(user, timeout=timeout)
 
     async def remove_user(self, user: str, *, timeout: Duration | None = None) -> None:

@@ -129,17 +129,20 @@ class Renewed:
 class _Held(Renewed):
     """A lease or a lock, which every block ends in the same way."""
 
+    # The errors that the end of a block never raises.
+    _ignored: tuple[type[Error], ...] = (ForkedError,)
+
     def __init__(self, native: Any, end: Callable[[], Awaitable[object]]) -> None:
         super().__init__(native)
         self._end = end
 
     def __del__(self) -> None:
-        self._native._warn_if_held()
+        self._native._keep_if_held()
 
     async def __aexit__(self, *exception: object) -> None:
         try:
             await self._end()
-        except (ClosedError, ForkedError):
+        except self._ignored:
             pass
         except Error:
             # The TTL ends it anyway, so the block's own exception matters more.
@@ -151,6 +154,7 @@ class Lease(_Held):
     """Keeps the keys that are put with `lease=` alive; see `distkv.Lease`. Renewal does not need the event loop."""
 
     __module__ = "distkv.aio"
+    _ignored = (ClosedError, ForkedError)
 
     def __init__(self, native: Any) -> None:
         super().__init__(native, native.revoke)
@@ -176,7 +180,7 @@ class Lock(_Held):
     __module__ = "distkv.aio"
 
     def __init__(self, native: Any) -> None:
-        super().__init__(native, native.release)
+        super().__init__(native, native._leave)
 
     @property
     def token(self) -> int:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 from ._aio_scan import Scan
 from ._errors import ConflictError
 from ._map import clear_prefix
-from ._native import to_bytes, warn_of_deleting
+from ._native import to_bytes
 from ._update import MISSING
 
 if TYPE_CHECKING:
@@ -18,17 +18,17 @@ _T = TypeVar("_T")
 
 
 class MappingMethods:
-    """A base class of `distkv.aio.Client`."""
+    """A base class of `distkv.aio.Client`. Like `distkv.Map`, it skips the keys of locks, elections and queues."""
 
     _client: Any
 
     def keys(self) -> Scan[bytes]:
         """Returns a scan of all keys, for `async for`."""
-        return Scan(self._client.scan(keys_only=True))
+        return Scan(self._client._scan_mapping(b"", keys_only=True))
 
     def items(self) -> Scan[tuple[bytes, bytes]]:
         """Returns a scan of all `(key, value)` pairs, for `async for`."""
-        return Scan(self._client.scan())
+        return Scan(self._client._scan_mapping(b""))
 
     async def values(self) -> AsyncIterator[bytes]:
         """Yields all values in the order of their keys, for `async for`."""
@@ -48,7 +48,6 @@ class MappingMethods:
                 await self._client.delete(name, if_revision=entry.revision)
             except ConflictError:
                 continue
-            warn_of_deleting(name)
             return entry.value
         if default is MISSING:
             raise KeyError(key)
@@ -57,7 +56,7 @@ class MappingMethods:
     async def popitem(self) -> tuple[bytes, bytes]:
         """Atomically deletes the first key and returns it with its value. KeyError if the store is empty."""
         while True:
-            async with Scan[bytes](self._client.scan(keys_only=True, limit=1)) as keys:
+            async with Scan[bytes](self._client._scan_mapping(b"", keys_only=True, limit=1)) as keys:
                 first = await anext(keys, None)
             if first is None:
                 raise KeyError("popitem(): the map is empty")
@@ -76,9 +75,8 @@ class MappingMethods:
         return cast(bytes, value)
 
     async def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+        """Deletes every key except those of locks, elections and queues. Like `delete_prefix`, it is not atomic.
 
-        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
-        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
+        keep_locks, keep_jobs: have an effect only for `Map.clear`.
         """
         await clear_prefix(self._client, b"", keep_locks, keep_jobs)

@@ -64,8 +64,8 @@ class Job(Renewed):
         """Deletes the job, because it is done. ConflictError if the claim has ended."""
         await self._native.ack()
 
-    async def retry(self, delay: Duration = 0.0) -> None:
-        """Returns the job to its queue after `delay`, or after its last attempt to the dead-letter list."""
+    async def retry(self, delay: Duration | None = None) -> None:
+        """Returns the job to its queue after `delay` or the backoff; after its last attempt, to the dead letters."""
         await self._native.retry(delay)
 
     async def fail(self, error: str | BaseException) -> None:
@@ -142,9 +142,9 @@ class Queue:
         timeout: Duration | None = None,
         *,
         ttl: Duration = 30.0,
-        max_attempts: int = 5,
+        max_attempts: int = 25,
         manual_renewal: bool = False,
-        backoff: Duration = 0.0,
+        backoff: Duration = 1.0,
         max_backoff: Duration = 600.0,
     ) -> Job | None:
         """Waits for the first ready job and claims it, or returns None after `timeout`; see `distkv.Queue.claim`."""

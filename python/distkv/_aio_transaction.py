@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast, overload
 
 from ._by_key import ByKey
 from ._coordination import NO_FENCE
@@ -19,27 +19,49 @@ if TYPE_CHECKING:
     from ._native import _Bytes, _Fence, _Job, _Lease, _Write
 
 _T = TypeVar("_T")
+_Call: TypeAlias = Coroutine[Any, Any, _T]
 
 
 class Transaction:
     """One attempt of a transaction; see `distkv.Transaction`. Reads are awaited and may run concurrently.
+    If the function returns before one has ended, `transact` raises TypeError and commits nothing.
     `put`, `delete`, `fence`, `enqueue` and `ack` only buffer, so they are not awaited."""
 
     __module__ = "distkv.aio"
 
     def __init__(self, attempt: Any) -> None:
         self._attempt = attempt
+        self._unfinished: list[str] = []
 
-    async def get(self, key: _Bytes) -> bytes | None:
+    def _call(self, method: str, *arguments: Any, **options: Any) -> _Call[Any]:
+        """Records a call at once. A coroutine function would learn of it only if it is awaited."""
+
+        async def call() -> Any:
+            try:
+                return await getattr(self._attempt, method)(*arguments, **options)
+            finally:
+                self._unfinished.remove(method)
+
+        self._unfinished.append(method)
+        return call()
+
+    def _reject_unfinished(self) -> None:
+        if self._unfinished:
+            raise TypeError(
+                f"the transaction function returned before its call of `{self._unfinished[0]}` had ended; "
+                "nothing was committed: await that call"
+            )
+
+    def get(self, key: _Bytes) -> _Call[bytes | None]:
         """Returns the value of a key, or None if it is absent."""
-        return cast(bytes | None, await self._attempt.get(key))
+        return self._call("get", key)
 
-    async def get_many(self, keys: Iterable[_Bytes]) -> ByKey[bytes | None]:
+    def get_many(self, keys: Iterable[_Bytes]) -> _Call[ByKey[bytes | None]]:
         """Returns a dict from each key, as bytes and in the order given, to its value or None."""
-        return cast("ByKey[bytes | None]", await self._attempt.get_many(keys))
+        return self._call("get_many", keys)
 
     @overload
-    async def scan(
+    def scan(
         self,
         *,
         prefix: _Bytes | None = None,
@@ -48,9 +70,9 @@ class Transaction:
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[False] = False,
-    ) -> list[tuple[bytes, bytes]]: ...
+    ) -> _Call[list[tuple[bytes, bytes]]]: ...
     @overload
-    async def scan(
+    def scan(
         self,
         *,
         prefix: _Bytes | None = None,
@@ -59,8 +81,8 @@ class Transaction:
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[True],
-    ) -> list[bytes]: ...
-    async def scan(
+    ) -> _Call[list[bytes]]: ...
+    def scan(
         self,
         *,
         prefix: _Bytes | None = None,
@@ -69,12 +91,11 @@ class Transaction:
         reverse: bool = False,
         limit: int | None = None,
         keys_only: bool = False,
-    ) -> list[Any]:
+    ) -> _Call[list[Any]]:
         """Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys."""
-        scan = self._attempt.scan(
-            prefix=prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only
+        return self._call(
+            "scan", prefix=prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only
         )
-        return cast(list[Any], await scan)
 
     def put(
         self,
@@ -88,11 +109,11 @@ class Transaction:
         """Sets the value of a key when the transaction commits."""
         self._attempt.put(key, value, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
 
-    async def increment(
+    def increment(
         self, key: _Bytes, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool | None = None
-    ) -> int:
+    ) -> _Call[int]:
         """Adds to an integer when the transaction commits, and returns the sum. It reads, so it must be awaited."""
-        return cast(int, await self._attempt.increment(key, by, ttl=ttl, keep_ttl=keep_ttl))
+        return self._call("increment", key, by, ttl=ttl, keep_ttl=keep_ttl)
 
     def delete(self, key: _Bytes) -> None:
         """Deletes a key when the transaction commits."""
@@ -130,11 +151,15 @@ class TransactionMethods:
         cancellations = task.cancelling() if task else 0
         outer = sys.exception()
         while True:
+            transaction = Transaction(attempt)
             try:
-                result = function(Transaction(attempt))
+                result = function(transaction)
                 if inspect.isawaitable(result):
                     result = await result
                 reject_deferred(result)
+                # Delivers a cancellation that was requested since the function last suspended.
+                await asyncio.sleep(0)
+                transaction._reject_unfinished()
             except BaseException as error:
                 # Clean-up code may have replaced the CancelledError. A retry would ignore the cancellation.
                 if (task and task.cancelling() > cancellations) or interrupted(error, outer):
@@ -143,8 +168,6 @@ class TransactionMethods:
                 if retry is None:
                     raise
             else:
-                # Delivers a cancellation that was requested since the function last suspended.
-                await asyncio.sleep(0)
                 retry = await attempt._commit()
                 if retry is None:
                     return result
@@ -157,7 +180,7 @@ class TransactionMethods:
         checks: Iterable[Check],
         writes: Iterable[_Write],
         *,
-        fence: _Fence | None = NO_FENCE,
+        fence: _Fence = NO_FENCE,
         timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""

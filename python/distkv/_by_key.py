@@ -71,5 +71,5 @@ class ByKey(dict[bytes, _V]):
         return type(self)(deepcopy(dict(self), memo))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # The reader of a pickle may have an older distkv, or none.
+        # The reader of a pickle may not have distkv.
         return dict, (dict(self),)

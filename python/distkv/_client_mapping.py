@@ -64,10 +64,9 @@ class _Methods:
         return Map(self).setdefault(key, default)
 
     def clear(self: Any, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+        """Deletes every key except those of locks, elections and queues. Like `delete_prefix`, it is not atomic.
 
-        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
-        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
+        keep_locks, keep_jobs: have an effect only for `Map.clear`.
         """
         Map(self).clear(keep_locks=keep_locks, keep_jobs=keep_jobs)
 
@@ -80,8 +79,7 @@ class _Methods:
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
         ttl: restarts the key's TTL, as `put` does.
-        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
-            warns the first time that this removes an expiry.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it does.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):

@@ -1,19 +1,9 @@
-"""Plain data for TTLs and locks, and warnings about their use."""
+"""Plain data for TTLs and locks."""
 
-import sys
-import warnings
 from typing import Any, NamedTuple
 
-# The default of `fence`. It differs from None, which may come from a failed `try_lock`.
+# The default of `fence`. None is refused, because it may come from a failed `try_lock`.
 NO_FENCE: Any = ...
-
-
-def warn(message: str) -> None:
-    """Gives a RuntimeWarning for the nearest caller outside this package."""
-    frame, level = sys._getframe(), 1
-    while frame.f_back is not None and frame.f_globals.get("__package__") == __package__:
-        frame, level = frame.f_back, level + 1
-    warnings.warn(message, RuntimeWarning, stacklevel=level)
 
 
 class Ttl(NamedTuple):

@@ -17,6 +17,8 @@ class Error(Exception):
     """The kind's number, the same in every language."""
     kind: str = ""
     """The kind's name, the same in every language."""
+    reason: str | None = None
+    """The name of the cause, such as `"SizeQuota"`, where a kind has several that need different handling."""
     retryable: bool = False
     """Whether the same call may succeed if made again."""
     maybe_applied: bool = False

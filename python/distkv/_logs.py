@@ -20,8 +20,8 @@ _POLL_SECONDS = 0.1
 _IDLE_POLL_SECONDS = 1.0
 _FLUSH_SECONDS = 2.0
 
-# With those of `distkv.usage` and `distkv.queue`, the only records that reach stderr without log handlers.
-_SECURITY_WARNINGS = ("listening beyond loopback without TLS", "allow_plaintext gives full access")
+# With those of `distkv.usage` and `distkv.queue`, the only record that reaches stderr without log handlers.
+_SECURITY_WARNING = "allow_plaintext gives full access"
 
 _Record = tuple[logging.Logger, int, str]
 
@@ -33,7 +33,7 @@ def _debug_enabled() -> bool:
 
 
 def _is_wanted(logger: logging.Logger, level: int, message: str) -> bool:
-    always = logger.name in ("distkv.usage", "distkv.queue") or message.startswith(_SECURITY_WARNINGS)
+    always = logger.name in ("distkv.usage", "distkv.queue") or message.startswith(_SECURITY_WARNING)
     return logger.isEnabledFor(level) and (always or logger.hasHandlers())
 
 

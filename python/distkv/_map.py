@@ -6,7 +6,7 @@ from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, M
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from ._errors import ConflictError, InvalidArgumentError, TooLargeError
-from ._native import Client, to_bytes, warn_of_deleting
+from ._native import Client, to_bytes
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -35,6 +35,9 @@ class Map(MutableMapping[bytes, bytes]):
     operation goes to the store and sees all previously acknowledged writes; `len`, iteration and the views are
     scans, with the guarantees of `Scan`. `pop`, `popitem` and `setdefault` are atomic; `update` puts one key at
     a time, while `Client.put_many` writes many at once. Any thread may use it.
+
+    `len`, iteration, the views, `popitem` and `clear` skip the keys of locks, elections and queues, unless `prefix`
+    starts with `_locks/`, `_elections/` or `_queues/`.
     """
 
     def __init__(self, client: Client, prefix: _Bytes = b"") -> None:
@@ -54,9 +57,8 @@ class Map(MutableMapping[bytes, bytes]):
         self._client.put(self._key(key), value)
 
     def __delitem__(self, key: _Bytes) -> None:
-        if not self._client.delete(name := self._key(key)):
+        if not self._client.delete(self._key(key)):
             raise KeyError(key)
-        warn_of_deleting(name)
 
     def __contains__(self, key: object) -> bool:
         try:
@@ -65,28 +67,28 @@ class Map(MutableMapping[bytes, bytes]):
             return False
 
     def __iter__(self) -> Iterator[bytes]:
-        for key in self._client.scan(prefix=self._prefix, keys_only=True):
+        for key in self._client._scan_mapping(self._prefix, keys_only=True):
             yield key.removeprefix(self._prefix)
 
     def __reversed__(self) -> Iterator[bytes]:
-        for key in self._client.scan(prefix=self._prefix, keys_only=True, reverse=True):
+        for key in self._client._scan_mapping(self._prefix, keys_only=True, reverse=True):
             yield key.removeprefix(self._prefix)
 
     def __len__(self) -> int:
-        return self._client.count(self._prefix)
+        return self._client._count_mapping(self._prefix)
 
     def __bool__(self) -> bool:
         return self._first() is not None
 
     def _first(self) -> bytes | None:
-        key = next(self._client.scan(prefix=self._prefix, keys_only=True, limit=1), None)
+        key: bytes | None = next(self._client._scan_mapping(self._prefix, keys_only=True, limit=1), None)
         return None if key is None else key.removeprefix(self._prefix)
 
     def __repr__(self) -> str:
         return f"distkv.Map({self._client!r}, {self._prefix!r})"
 
     def _pairs(self, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
-        for key, value in self._client.scan(prefix=self._prefix, reverse=reverse):
+        for key, value in self._client._scan_mapping(self._prefix, reverse=reverse):
             yield key.removeprefix(self._prefix), value
 
     def keys(self) -> KeysView[bytes]:
@@ -131,7 +133,6 @@ class Map(MutableMapping[bytes, bytes]):
                 self._client.delete(name, if_revision=entry.revision)
             except ConflictError:
                 continue
-            warn_of_deleting(name)
             return value
         return absent
 
@@ -146,7 +147,11 @@ class Map(MutableMapping[bytes, bytes]):
                 return first, value
 
     def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
-        """Deletes all keys with the prefix. The options are those of `Client.clear`."""
+        """Deletes all keys of the mapping. It is not atomic.
+
+        keep_locks: leave the keys of locks and elections even if the prefix names them.
+        keep_jobs: the same, also for the keys of queues.
+        """
         clear_prefix(self._client, self._prefix, keep_locks, keep_jobs)
 
 

@@ -77,7 +77,6 @@ __all__ = [
     "to_bytes",
     "verify_backup",
     "wait_for_logs",
-    "warn_of_deleting",
 ]
 
 _Bytes: TypeAlias = Buffer | str
@@ -119,8 +118,8 @@ def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[
 
 def open(path: FilePath, *, shared: bool = False, **settings: Unpack[Settings]) -> Client:
     """Opens a store in a directory: starts a node in this process, and returns a client of it. Closing the
-    client stops the node. Takes the same keywords as `Node`. Unless `listen` is given, its loopback port
-    serves only processes of the same OS user. There is no `timeout` keyword: pass one to each call.
+    client stops the node. Takes the same keywords as `Node`. Without TLS, its loopback port
+    serves only this OS user and root. There is no `timeout` keyword: pass one to each call.
 
     shared: let several processes open the directory, each with `shared=True`. One runs the node, and
         another takes over when it ends.
@@ -139,13 +138,16 @@ def restore(
     partitions: int | None = None,
     replication_factor: int | None = None,
     revision_floor: int = 0,
+    keep_tokens: bool | None = None,
 ) -> BackupInfo:
     """Restores a backup file into a data directory, and returns a `BackupInfo`. A node started on the directory is the
     first of a new cluster, which others join. On failure or interruption, what was written is removed.
 
-    partitions: at least the backup's. Default: the backup's.
+    partitions: their number. Default: the backup's.
     replication_factor: default: the backup's.
     revision_floor: new revisions and fencing tokens are higher than this, and always higher than the backup's.
+    keep_tokens: whether to restore the backup's access tokens, including any that have been revoked since. A backup
+        that has tokens is refused without it.
 
         >>> revision = db.put("greeting", "hello")
         >>> info = db.backup("store.backup")
@@ -211,9 +213,6 @@ def timeout_seconds(given: Duration | None) -> float | None:
 def to_bytes(name: str, given: object) -> bytes:
     """Converts a key or value to `bytes`, for the Python modules. `name` is the argument's."""
 
-def warn_of_deleting(key: bytes) -> None:
-    """Logs the core's warning, as `clear` does, if a mapping has deleted a key of a lock or a job."""
-
 def _panic(client: Client | None = None) -> None:
     """Panics on the calling thread, or with a client inside the core. Tests check that this raises `InternalError`."""
 
@@ -251,6 +250,7 @@ class Awaited:
         partitions: int | None,
         replication_factor: int | None,
         revision_floor: int,
+        keep_tokens: bool | None,
     ) -> Future[BackupInfo]: ...
     def verify_backup(self, path: FilePath) -> Future[BackupInfo]: ...
 
@@ -260,7 +260,8 @@ class Node:
     created from it are garbage collected, or until the interpreter exits.
 
     The constructor returns once the node is a cluster member and can serve requests. Given addresses to `join` it
-    joins their cluster; given none it bootstraps one, or resumes the one in its data directory.
+    joins their cluster; given none it bootstraps one, or resumes the one in its data directory. A member needs
+    `data_dir`, or else `in_memory=True`; a bare `Node()` keeps its data in memory, for tests.
 
         >>> with distkv.Node("n1") as first, distkv.Node("n2", join=[first.address]) as second:
         ...     revision = first.client().put("greeting", "hello")
@@ -342,7 +343,7 @@ class Client(MutableMapping[bytes, bytes]):
         ttl: Duration | None = None,
         lease: _Lease | None = None,
         keep_ttl: bool = False,
-        fence: _Fence | None = ...,
+        fence: _Fence = ...,
         timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key and returns its new revision. `if_revision` requires the key to have that revision
@@ -352,7 +353,8 @@ class Client(MutableMapping[bytes, bytes]):
         ttl: seconds, a timedelta or text such as "5m", after which the key is deleted.
         lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended.
         keep_ttl: the key keeps the TTL or lease that it has. A put with none of these three makes the key permanent.
-        fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.
+        fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held. None is a
+            TypeError.
 
             >>> first = db.put("greeting", "hello")
             >>> db.put("greeting", "good morning", if_revision=first) > first
@@ -502,15 +504,15 @@ class Client(MutableMapping[bytes, bytes]):
         timeout: Duration | None = None,
     ) -> ByKey[bytes | None]:
         """Reads an iterable of keys in one call. Returns a dict from each key, as bytes and in the order given, to
-        its value, or None if it is absent. The keys of one root partition are read from one point-in-time view,
-        up to 4 MiB; with `by_partition`, only those of one current partition (see `batch`). The limits are 10,000
+        its value, or None if it is absent. The keys are read at one instant, unless the read is stale;
+        with `by_partition`, only those of one partition are (see `batch`). The limits are 10,000
         keys and 256 MiB of values. `consistency` and `prefer` are as for `get`.
 
             >>> db["a"] = "1"
             >>> db.get_many(["a", "b"])
             {b'a': b'1', b'b': None}
 
-        If some keys fail, the first failure in input order is raised. Its `answers` is that dict, with an
+        If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
         exception in place of each value that could not be read.
         """
     def put_many(
@@ -532,7 +534,7 @@ class Client(MutableMapping[bytes, bytes]):
             >>> list(db.put_many((f"user/{n}", name) for n, name in enumerate(["Ada", "Grace"])))
             [b'user/0', b'user/1']
 
-        If some keys fail, the first failure in input order is raised. Its `answers` is that dict, with an
+        If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
         exception in place of the revision of each key that failed.
         """
     def batch(
@@ -540,21 +542,16 @@ class Client(MutableMapping[bytes, bytes]):
     ) -> list[int | bool]:
         """Applies many changes in one call, each `("put", key, value)` or `("delete", key)`. Returns a list with the
         new revision for each put, and for each delete whether the key existed. The limits are 10,000 changes and
-        16 MiB. For conditions, or atomicity across partitions, use `commit`.
+        16 MiB. For conditions, use `commit`.
 
-        It is atomic within each root partition only, and distkv decides which keys share one. Their changes are
-        applied in order, all or none, and readers never see a partial result. Changes to different partitions are
-        applied and become visible independently; some may succeed while others fail.
-
-        A root partition is one that the cluster was created with. Once it has split, keeping its changes atomic
-        costs a transaction. `by_partition` avoids that: only the changes to one current partition are atomic.
-        With `partitions="auto"`, that is always so.
+        The changes are applied in order, all or none. With `by_partition`, only those of one partition are, which
+        avoids a transaction; partitions then succeed or fail independently.
 
             >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
             >>> revision > 0, existed
             (True, False)
 
-        If some changes fail, the first failure in input order is raised. Its `answers` is that list, with an
+        If some changes fail `by_partition`, the first failure in input order is raised. Its `answers` is that list, with an
         exception in place of the result of each change that failed.
         """
     @overload
@@ -638,8 +635,7 @@ class Client(MutableMapping[bytes, bytes]):
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
         ttl: restarts the key's TTL, as `put` does.
-        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
-            warns the first time that this removes an expiry.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it does.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):
@@ -671,8 +667,7 @@ class Client(MutableMapping[bytes, bytes]):
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
         ttl: restarts the key's TTL, as `put` does.
-        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
-            warns the first time that this removes an expiry.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it does.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):
@@ -694,7 +689,7 @@ class Client(MutableMapping[bytes, bytes]):
         key: _Bytes,
         *,
         if_revision: int | None = None,
-        fence: _Fence | None = ...,
+        fence: _Fence = ...,
         timeout: Duration | None = None,
     ) -> bool:
         """Deletes a key and returns whether it existed. `if_revision` and `fence` are as for `put`.
@@ -725,7 +720,7 @@ class Client(MutableMapping[bytes, bytes]):
         checks: Iterable[Check],
         writes: Iterable[_Write],
         *,
-        fence: _Fence | None = ...,
+        fence: _Fence = ...,
         timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
@@ -904,7 +899,15 @@ class Client(MutableMapping[bytes, bytes]):
     def __contains__(self, key: object, /) -> bool:
         """A key that cannot be stored is absent."""
     def __iter__(self) -> Scan[bytes]:
-        """Iterates over the keys in byte order."""
+        """Iterates over the keys in byte order, except those of locks, elections and queues."""
+    def _scan_mapping(
+        self, prefix: bytes, *, reverse: bool = False, keys_only: bool = False, limit: int | None = None
+    ) -> Scan[Any]:
+        """Scans a prefix, without the keys of locks, elections and queues unless it names them. `limit` applies to each
+        range between those.
+        """
+    def _count_mapping(self, prefix: bytes) -> int:
+        """Counts the keys of `_scan_mapping`."""
     def __reversed__(self) -> Iterator[bytes]: ...
     def __len__(self) -> int: ...
     def __bool__(self) -> bool: ...
@@ -921,10 +924,9 @@ class Client(MutableMapping[bytes, bytes]):
     def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
         """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
     def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+        """Deletes every key except those of locks, elections and queues. Like `delete_prefix`, it is not atomic.
 
-        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
-        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
+        keep_locks, keep_jobs: have an effect only for `Map.clear`.
         """
     def backup(self, path: FilePath, *, rate: Size | None = None, timeout: Duration | None = None) -> BackupInfo:
         """Writes a backup of the whole cluster at one instant, with its users and roles, and returns a `BackupInfo`.
@@ -938,12 +940,21 @@ class Client(MutableMapping[bytes, bytes]):
             >>> db.backup("store.backup").keys
             1
         """
-    def restore(self, path: FilePath, *, revision_floor: int = 0, timeout: Duration | None = None) -> BackupInfo:
+    def restore(
+        self,
+        path: FilePath,
+        *,
+        revision_floor: int = 0,
+        keep_tokens: bool | None = None,
+        timeout: Duration | None = None,
+    ) -> BackupInfo:
         """Restores a backup file into this cluster, which must never have been written to, and returns a `BackupInfo`.
         The cluster may be in memory. The file is verified first. Other calls raise UnavailableError until the restore
         is complete; after an interruption, call this again. For administrators only.
 
         revision_floor: new revisions and fencing tokens are higher than this, and always higher than the backup's.
+        keep_tokens: whether to restore the backup's access tokens, including any that have been revoked since. A backup
+            that has tokens is refused without it.
         timeout: seconds for each request, not for the whole restore.
         """
     def increment(
@@ -958,15 +969,14 @@ class Client(MutableMapping[bytes, bytes]):
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
 
-        The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-        set only if the key has no expiry yet, so later increments do not extend it.
+        By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet,
+        so later increments do not extend it.
 
-        InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
-        feature level 3.
+        InvalidArgumentError if the value is not such an integer or the sum overflows.
 
             >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
             (1, -2, b'-2')
-            >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+            >>> db.increment("requests", ttl=60), db.increment("requests")
             (1, 2)
         """
     def count(
@@ -988,8 +998,9 @@ class Client(MutableMapping[bytes, bytes]):
         """Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
         deleted. The timeout applies to each page.
 
-        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
-        includes held locks, with a warning.
+        It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/`
+        or `_queues/`. An empty prefix deletes all other keys, and fails with InvalidArgumentError unless
+        `allow_all` is set.
 
             >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
             >>> db.delete_prefix("user/"), list(db)
@@ -998,8 +1009,9 @@ class Client(MutableMapping[bytes, bytes]):
     def delete_prefix_keeping_locks(
         self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
     ) -> int:
-        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-        atomic. The timeout applies to each page.
+        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+        those of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each
+        page.
 
         An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
         """
@@ -1017,8 +1029,7 @@ class Client(MutableMapping[bytes, bytes]):
         or transaction within a group involves only its partition. The rule is permanent, and repeating it
         succeeds. For administrators only.
 
-        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
-        feature level 9.
+        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule.
 
             >>> db.colocate("user/", segments=1)
             >>> db.colocations()
@@ -1030,8 +1041,7 @@ class Client(MutableMapping[bytes, bytes]):
         """Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
         created.
 
-        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
-        feature level 9.
+        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes.
         """
     def enqueue_many(
         self, queue: _Bytes, values: Iterable[_Bytes], *, delay: Duration = 0.0, timeout: Duration | None = None
@@ -1077,7 +1087,7 @@ class Client(MutableMapping[bytes, bytes]):
 
         >>> status = db.status()
         >>> status.partitions, status.leaderless, status.stuck
-        (8, 0, ())
+        (1, 0, ())
         """
     def members(self) -> list[Member]:
         """Returns the members of the cluster, as the responding node sees them. A member's state is "up", "down",
@@ -1089,11 +1099,9 @@ class Client(MutableMapping[bytes, bytes]):
     def ring(self) -> Ring:
         """Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
 
-        UnsupportedError if that node is too old to report them.
-
-            >>> ring = db.ring()
-            >>> [load.replicas for load in ring.nodes], ring.moves
-            ([8], ())
+        >>> ring = db.ring()
+        >>> [load.replicas for load in ring.nodes], ring.moves
+        ([1], ())
         """
     def plan(
         self, *, with_nodes: Sequence[Newcomer] = (), without_nodes: Sequence[str] = (), timeout: Duration | None = None
@@ -1102,11 +1110,11 @@ class Client(MutableMapping[bytes, bytes]):
         nothing. The first added node is called "new-1".
 
         NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-        remain; UnsupportedError if the responding node is too old.
+        remain.
 
             >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
             >>> len(plan.moves)
-            8
+            1
         """
     def drain(self) -> None:
         """Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to the
@@ -1127,7 +1135,7 @@ class Client(MutableMapping[bytes, bytes]):
         """Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
         Does nothing if it is not leaving.
 
-        NotFoundError if it has already left; UnsupportedError below feature level 11.
+        NotFoundError if it has already left.
         """
     def remove(self, node: str, *, force: bool = False, timeout: Duration | None = None) -> None:
         """Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
@@ -1218,11 +1226,9 @@ class Client(MutableMapping[bytes, bytes]):
         """Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
         stage is "waiting", "copying" or "finishing".
 
-        UnsupportedError if the responding node is too old to split.
-
             >>> status = db.scaling()
             >>> status.roots, len(status.partitions), status.splits
-            (8, 8, ())
+            (1, 1, ())
         """
     def rescale(
         self,
@@ -1236,7 +1242,7 @@ class Client(MutableMapping[bytes, bytes]):
         MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
         `ring()` shows progress.
 
-        InvalidArgumentError for a setting out of range; UnsupportedError below feature level 6.
+        InvalidArgumentError for a setting out of range.
 
             >>> db.rescale(replication_factor=5, split_size="2GiB")
             Scaling(replication_factor=5, auto_split=True, split_size=2147483648)
@@ -1245,8 +1251,7 @@ class Client(MutableMapping[bytes, bytes]):
         """Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
         if the partition has split already. Partitions cannot be merged.
 
-        NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further;
-        UnsupportedError below feature level 6.
+        NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further.
         """
     def plan_scaling(
         self,
@@ -1263,15 +1268,15 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> plan = db.plan_scaling(with_nodes=[distkv.Newcomer()], replication_factor=2)
             >>> len(plan.moves), plan.splits
-            (8, ())
+            (1, ())
         """
     def add_user(self, user: str, *, timeout: Duration | None = None) -> None:
         """Creates a user without roles. Succeeds if it exists. Names of users and roles have 1 to 64 bytes of
         letters, digits and "-_.@:".
 
         All changes to users, roles and tokens fail with PermissionDeniedError unless the caller is an
-        administrator, with InvalidArgumentError for a malformed or built-in name, with TooLargeError at the limit
-        of the policy's size, and with UnsupportedError before an upgrade is finalized.
+        administrator, with InvalidArgumentError for a malformed or built-in name, and with TooLargeError at the
+        limit of the policy's size.
         """
     def remove_user(self, user: str, *, timeout: Duration | None = None) -> None:
         """Removes a user and its tokens. NotFoundError if there is no such user."""
@@ -1457,8 +1462,8 @@ class Watch:
 class Lease:
     """Keeps the keys that are put with `lease=` alive; `Client.lease` creates it. Any thread may use it.
 
-    It is renewed in the background, without the GIL. Leaving its `with` block revokes it, and so does
-    garbage collection, with a RuntimeWarning: keep a reference for as long as the keys should exist.
+    It is renewed in the background, without the GIL, until it is revoked or its client is closed. Leaving its
+    `with` block revokes it.
     """
     @property
     def id(self) -> int:
@@ -1485,9 +1490,9 @@ class Lock:
     """An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
     Any thread may use it.
 
-    It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
-    garbage collection, with a RuntimeWarning. It can be lost at any time, so pass it as `fence=` to the
-    writes that it protects.
+    It is renewed in the background, without the GIL, until it is released or its client is closed. It can be
+    lost at any time, so pass it as `fence=` to the writes that it protects. Leaving its `with` block releases
+    it, and raises ConflictError if it was lost.
 
     It is one acquisition, so a second `with` block raises InvalidArgumentError. `Mutex` is reusable.
     """
@@ -1544,9 +1549,9 @@ class Job:
         """Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`."""
     def ack(self) -> None:
         """Deletes the job, because it is done. ConflictError if the claim has ended."""
-    def retry(self, delay: Duration = 0.0) -> None:
-        """Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list
-        instead. ConflictError if the claim has ended.
+    def retry(self, delay: Duration | None = None) -> None:
+        """Returns the job to the end of its queue after `delay`, by default the claim's backoff. After its last attempt it
+        goes to the dead-letter list instead. ConflictError if the claim has ended.
         """
     def fail(self, error: str | BaseException) -> None:
         """As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps `error`,

@@ -76,9 +76,9 @@ class Queue:
         timeout: Duration | None = None,
         *,
         ttl: Duration = 30.0,
-        max_attempts: int = 5,
+        max_attempts: int = 25,
         manual_renewal: bool = False,
-        backoff: Duration = 0.0,
+        backoff: Duration = 1.0,
         max_backoff: Duration = 600.0,
     ) -> Job | None:
         """Waits for the first ready job and claims it. Returns None if there was none in time.

@@ -2,17 +2,11 @@
 
 import dataclasses
 import json
-import sys
 from collections.abc import Callable
 from operator import itemgetter
 from typing import Any, get_args, get_origin
 
-from . import _reports, _ring
-
-# Pickles from the first two releases name the records by these modules.
-sys.modules.update({f"distkv.{name}": _reports for name in ("_access", "_backup", "_scaling", "_status")})
-for _name in ("Move", "NodeLoad", "Plan", "PlannedLoad", "PlannedMove", "Ring"):
-    setattr(_ring, _name, getattr(_reports, _name))
+from . import _reports
 
 # Fields whose name or unit differs from the JSON form.
 _READERS: dict[str, Callable[[Any], Any]] = {

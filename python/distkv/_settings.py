@@ -62,6 +62,7 @@ class Settings(_TlsSettings, total=False):
     feature_level: int | None
     allow_plaintext: bool | None
     same_user_only: bool | None
+    in_memory: bool | None
     http_listen: str | None
     disable_request_metrics: bool | None
 

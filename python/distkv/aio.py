@@ -113,7 +113,7 @@ class Client(
         ttl: Duration | None = None,
         lease: _Lease | None = None,
         keep_ttl: bool = False,
-        fence: _Fence | None = _NO_FENCE,
+        fence: _Fence = _NO_FENCE,
         timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key and returns its new revision."""
@@ -228,7 +228,7 @@ class Client(
     async def batch(
         self, changes: Iterable[_Change], *, by_partition: bool = False, timeout: Duration | None = None
     ) -> list[int | bool]:
-        """Applies many changes in one call, atomically within each root partition, or each current one."""
+        """Applies many changes in one call, all or none, or with `by_partition` atomically within each partition."""
         return cast(list[int | bool], await self._client.batch(changes, by_partition=by_partition, timeout=timeout))
 
     async def delete(
@@ -236,7 +236,7 @@ class Client(
         key: _Bytes,
         *,
         if_revision: int | None = None,
-        fence: _Fence | None = _NO_FENCE,
+        fence: _Fence = _NO_FENCE,
         timeout: Duration | None = None,
     ) -> bool:
         """Deletes a key and returns whether it existed."""

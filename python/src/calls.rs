@@ -13,15 +13,14 @@ impl Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
-    /// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-    /// set only if the key has no expiry yet, so later increments do not extend it.
+    /// By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet,
+    /// so later increments do not extend it.
     ///
-    /// InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
-    /// feature level 3.
+    /// InvalidArgumentError if the value is not such an integer or the sum overflows.
     ///
     ///     >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
     ///     (1, -2, b'-2')
-    ///     >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+    ///     >>> db.increment("requests", ttl=60), db.increment("requests")
     ///     (1, 2)
     #[pyo3(signature = (key, by=1, *, ttl=None, keep_ttl=None, timeout=None))]
     fn increment<'py>(
@@ -37,7 +36,9 @@ impl Client {
             let key = convert::bytes("key", key)?;
             let ttl = crate::data::expiry::ttl_options(ttl, keep_ttl)?;
             let options = convert::options(py, timeout)?;
-            let start = move |client: &api::Client| client.increment_with(key, by, ttl, options);
+            let start = move |client: &api::Client| {
+                client.increment(key, by, api::UpdateOptions { call: options, ttl })
+            };
             self.call(py, start, plain_object)
         })
     }
@@ -71,8 +72,9 @@ impl Client {
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
-    /// includes held locks, with a warning.
+    /// It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/`
+    /// or `_queues/`. An empty prefix deletes all other keys, and fails with InvalidArgumentError unless
+    /// `allow_all` is set.
     ///
     ///     >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
     ///     >>> db.delete_prefix("user/"), list(db)
@@ -94,8 +96,9 @@ impl Client {
         })
     }
 
-    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-    /// atomic. The timeout applies to each page.
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+    /// those of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each
+    /// page.
     ///
     /// An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
     #[pyo3(signature = (prefix, *, allow_all=false, timeout=None))]
@@ -143,8 +146,7 @@ impl Client {
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
     /// succeeds. For administrators only.
     ///
-    /// InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
-    /// feature level 9.
+    /// InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule.
     ///
     ///     >>> db.colocate("user/", segments=1)
     ///     >>> db.colocations()
@@ -185,8 +187,7 @@ impl Client {
     /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
     /// created.
     ///
-    /// InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
-    /// feature level 9.
+    /// InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes.
     #[pyo3(signature = (queue, value, *, delay=0.0, timeout=None))]
     fn enqueue<'py>(
         &self,
@@ -367,7 +368,7 @@ impl Client {
     ///
     ///     >>> status = db.status()
     ///     >>> status.partitions, status.leaderless, status.stuck
-    ///     (8, 0, ())
+    ///     (1, 0, ())
     #[pyo3(signature = ())]
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -391,11 +392,9 @@ impl Client {
 
     /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
     ///
-    /// UnsupportedError if that node is too old to report them.
-    ///
     ///     >>> ring = db.ring()
     ///     >>> [load.replicas for load in ring.nodes], ring.moves
-    ///     ([8], ())
+    ///     ([1], ())
     #[pyo3(signature = ())]
     fn ring<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -408,11 +407,11 @@ impl Client {
     /// nothing. The first added node is called "new-1".
     ///
     /// NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-    /// remain; UnsupportedError if the responding node is too old.
+    /// remain.
     ///
     ///     >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
     ///     >>> len(plan.moves)
-    ///     8
+    ///     1
     #[pyo3(signature = (*, with_nodes=Vec::new(), without_nodes=Vec::new(), timeout=None))]
     #[pyo3(text_signature = "($self, *, with_nodes=(), without_nodes=(), timeout=None)")]
     fn plan<'py>(
@@ -468,7 +467,7 @@ impl Client {
     /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
     /// Does nothing if it is not leaving.
     ///
-    /// NotFoundError if it has already left; UnsupportedError below feature level 11.
+    /// NotFoundError if it has already left.
     #[pyo3(signature = (node, *, timeout=None))]
     fn cancel_leave<'py>(
         &self,
@@ -701,11 +700,9 @@ impl Client {
     /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
     /// stage is "waiting", "copying" or "finishing".
     ///
-    /// UnsupportedError if the responding node is too old to split.
-    ///
     ///     >>> status = db.scaling()
     ///     >>> status.roots, len(status.partitions), status.splits
-    ///     (8, 8, ())
+    ///     (1, 1, ())
     #[pyo3(signature = (*, timeout=None))]
     fn scaling<'py>(
         &self,
@@ -725,7 +722,7 @@ impl Client {
     /// MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
     /// `ring()` shows progress.
     ///
-    /// InvalidArgumentError for a setting out of range; UnsupportedError below feature level 6.
+    /// InvalidArgumentError for a setting out of range.
     ///
     ///     >>> db.rescale(replication_factor=5, split_size="2GiB")
     ///     Scaling(replication_factor=5, auto_split=True, split_size=2147483648)
@@ -749,8 +746,7 @@ impl Client {
     /// Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
     /// if the partition has split already. Partitions cannot be merged.
     ///
-    /// NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further;
-    /// UnsupportedError below feature level 6.
+    /// NotFoundError if there is no such partition; InvalidArgumentError if it cannot be split further.
     #[pyo3(signature = (partition, *, timeout=None))]
     fn split<'py>(
         &self,
@@ -771,7 +767,7 @@ impl Client {
     ///
     ///     >>> plan = db.plan_scaling(with_nodes=[distkv.Newcomer()], replication_factor=2)
     ///     >>> len(plan.moves), plan.splits
-    ///     (8, ())
+    ///     (1, ())
     #[pyo3(signature = (*, with_nodes=Vec::new(), without_nodes=Vec::new(), replication_factor=None, auto_split=None, split_size=None, timeout=None))]
     #[pyo3(
         text_signature = "($self, *, with_nodes=(), without_nodes=(), replication_factor=None, auto_split=None, split_size=None, timeout=None)"
@@ -803,8 +799,8 @@ impl Client {
     /// letters, digits and "-_.@:".
     ///
     /// All changes to users, roles and tokens fail with PermissionDeniedError unless the caller is an
-    /// administrator, with InvalidArgumentError for a malformed or built-in name, with TooLargeError at the limit
-    /// of the policy's size, and with UnsupportedError before an upgrade is finalized.
+    /// administrator, with InvalidArgumentError for a malformed or built-in name, and with TooLargeError at the
+    /// limit of the policy's size.
     #[pyo3(signature = (user, *, timeout=None))]
     fn add_user<'py>(
         &self,

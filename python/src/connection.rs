@@ -44,7 +44,7 @@ impl Resource for Connection {
     }
 
     fn close(&self) -> Result<()> {
-        self.client.close();
+        self.client.try_close()?;
         match &self.node {
             Some(node) if self.owns_node => node.close(),
             _ => Ok(()),

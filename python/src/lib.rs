@@ -32,7 +32,7 @@ use pyo3::prelude::*;
 
 use crate::cluster::{backup, node, opening};
 use crate::convert::{exports, settings};
-use crate::coordination::{job, lease, lock, misuse, watch};
+use crate::coordination::{job, lease, lock, watch};
 use crate::data::{check, scan, transaction};
 use crate::runtime::errors::{self, guard};
 use crate::runtime::{gevent, handle, interpreter, logs, process_exit, sigterm};
@@ -61,7 +61,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(exports::timeout_seconds, module)?)?;
     module.add_function(wrap_pyfunction!(exports::to_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(convert::settings::is_ephemeral, module)?)?;
-    module.add_function(wrap_pyfunction!(misuse::warn_of_deleting, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(backup::restore, module)?)?;

@@ -15,8 +15,8 @@ Run = Callable[..., subprocess.CompletedProcess[str]]
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[distkv.Node]:
-    """A cluster of one, in memory. Tests that share it use keys of their own."""
-    with distkv.Node() as node:
+    """A cluster of one, in memory, with eight partitions. Tests that share it use keys of their own."""
+    with distkv.Node(partitions=8) as node:
         yield node
 
 
@@ -31,7 +31,7 @@ def db(node: distkv.Node) -> Iterator[distkv.Client]:
 def halved() -> Iterator[distkv.Node]:
     """What is left of a cluster of two after one is gone: it answers, but no write gets a majority."""
     with distkv.Node(partitions=8) as left:
-        right = distkv.Node(join=[left.address])
+        right = distkv.Node(join=[left.address], in_memory=True)
         wait_until_shared(left)
         right.close()
         yield left
@@ -42,12 +42,12 @@ def partly() -> Iterator[distkv.Client]:
     """What is left of a cluster that keeps one copy of everything after one of two nodes is gone: some
     partitions answer, the others do not. The keys `0` to `63` were put before."""
     with distkv.Node(replication_factor=1, partitions=8) as left, left.client() as client:
-        right = distkv.Node(join=[left.address])
+        right = distkv.Node(join=[left.address], in_memory=True)
         deadline = time.monotonic() + 60
         while not is_spread(ring := client.ring()):
             assert time.monotonic() < deadline, ring
             time.sleep(0.02)
-        client.put_many({str(n): f"before {n}" for n in range(64)}, timeout=30)
+        client.put_many({str(n): f"before {n}" for n in range(64)}, by_partition=True, timeout=30)
         right.close()
         yield client
 
@@ -60,8 +60,8 @@ def is_spread(ring: distkv.Ring) -> bool:
 
 @pytest.fixture(scope="module")
 def opened(tmp_path_factory: pytest.TempPathFactory) -> Iterator[distkv.Client]:
-    """A store in a directory. Tests that share it use keys of their own."""
-    with distkv.open(tmp_path_factory.mktemp("opened")) as db:
+    """A store of eight partitions in a directory. Tests that share it use keys of their own."""
+    with distkv.open(tmp_path_factory.mktemp("opened"), partitions=8) as db:
         yield db
 
 

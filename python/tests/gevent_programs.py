@@ -133,7 +133,7 @@ def opening_and_closing(node, db):
     other = distkv.Node(partitions=1)
     address = other.address
     yielding(other.close)
-    expires(lambda: distkv.Node(join=address))
+    expires(lambda: distkv.Node(join=address, in_memory=True))
 
 
 def raised(function, *arguments):

@@ -68,7 +68,7 @@ class Instances(ExitStack):
 
     def three(self, **settings):
         nodes = together(lambda n: self.node(n, **settings), range(3))
-        nodes[0].client().put_many(DATA, timeout=30)
+        nodes[0].client().put_many(DATA, by_partition=True, timeout=30)
         until(nodes[0].client().health)
         return nodes
 

@@ -1,4 +1,4 @@
-"""TLS, users, roles and tokens, and which OS users `open` serves."""
+"""TLS, users, roles and tokens, and which OS users a node without TLS serves."""
 
 import asyncio
 import os
@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import distkv
 import pytest
@@ -102,6 +103,7 @@ READ_AS_USER = """
         print(error.kind)
 """
 NOBODY = "65534"
+SECRET = "0123456789abcdef" * 2
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="root: only root can change its user id")
 
 
@@ -111,12 +113,53 @@ def test_open_serves_the_same_os_user(run: Run, opened: distkv.Client) -> None:
 
 
 @needs_root
-def test_open_serves_another_os_user_only_with_listen(run: Run, tmp_path: Path) -> None:
-    with distkv.open(tmp_path, partitions=1) as db:
-        db["key"] = "value"
-        assert succeeded(run(READ_AS_USER, db.status().address, NOBODY)) == "PermissionDenied"
-    with distkv.open(tmp_path, listen="127.0.0.1:0") as db:
-        assert succeeded(run(READ_AS_USER, db.status().address, NOBODY)) == "b'value'"
+@pytest.mark.parametrize("start", [distkv.open, distkv.Node])
+@pytest.mark.parametrize(
+    ("settings", "outcome"),
+    [
+        ({}, "PermissionDenied"),
+        ({"listen": "127.0.0.1:0"}, "PermissionDenied"),
+        ({"allow_plaintext": True}, "PermissionDenied"),
+        ({"allow_plaintext": True, "secret": SECRET}, "PermissionDenied"),
+        ({"same_user_only": False}, "None"),
+    ],
+)
+def test_another_os_user_is_served_only_on_request(
+    run: Run, tmp_path: Path, start: Any, settings: dict[str, Any], outcome: str
+) -> None:
+    with start(tmp_path, partitions=1, **settings) as store:
+        assert succeeded(run(READ_AS_USER, store.status().address, NOBODY)) == outcome
+
+
+@needs_root
+def test_the_node_of_another_os_user_serves_root(run: Run) -> None:
+    program = """
+        import os, signal, sys, distkv
+        reading, writing = os.pipe()
+        if owner := os.fork():
+            os.close(writing)
+            try:
+                with distkv.connect(os.read(reading, 100).decode(), timeout=30) as db:
+                    print(db.get("key"))
+            finally:
+                os.kill(owner, 9)
+                os.wait()
+        else:
+            os.setuid(int(sys.argv[1]))
+            node = distkv.Node(partitions=1)
+            node.client().put("key", "value")
+            os.write(writing, node.address.encode())
+            signal.pause()
+    """
+    assert succeeded(run(program, NOBODY)) == "b'value'"
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_store_that_ran_with_tls_needs_allow_plaintext_to_open_without_it(tmp_path: Path, shared: bool) -> None:
+    distkv.open(tmp_path, partitions=1, secret=SECRET).close()
+    with pytest.raises(distkv.InvalidArgumentError, match="last ran with TLS"):
+        distkv.open(tmp_path, shared=shared)
+    distkv.open(tmp_path, shared=shared, allow_plaintext=True).close()
 
 
 @needs_root

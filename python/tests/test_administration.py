@@ -19,7 +19,7 @@ def nodes() -> Iterator[list[distkv.Node]]:
     with ExitStack() as stack:
         nodes = [stack.enter_context(distkv.Node(partitions=PARTITIONS))]
         for zone in ("b", "c"):
-            nodes.append(stack.enter_context(distkv.Node(join=[nodes[0].address], zone=zone)))
+            nodes.append(stack.enter_context(distkv.Node(join=[nodes[0].address], zone=zone, in_memory=True)))
         for node in nodes:
             wait_until_shared(node)
         yield nodes
@@ -216,5 +216,6 @@ def test_a_failed_check_is_never_true(db: distkv.Client) -> None:
     assert verdict.problems
     assert not verdict
     assert distkv.Verdict([])
-    assert not distkv.HealthReport(problems=("down",), warnings=(), clock_skew_ms=0, backup_age_ms=None)
-    assert distkv.HealthReport(problems=(), warnings=("one node",), clock_skew_ms=0, backup_age_ms=None)
+    unknown = {"backup_age_ms": None, "archive_lag_ms": None}
+    assert not distkv.HealthReport(problems=("down",), warnings=(), clock_skew_ms=0, **unknown)
+    assert distkv.HealthReport(problems=(), warnings=("one node",), clock_skew_ms=0, **unknown)

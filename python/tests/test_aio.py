@@ -328,10 +328,13 @@ def test_nothing_that_waits_takes_up_a_thread(node: distkv.Node) -> None:
         asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
         async with aio.Node() as first:
             waits: list[Any] = [asyncio.ensure_future(first.wait_departed()) for _ in range(8)]
-            starts = [aio.connect("127.0.0.1:1", timeout=3600), aio.Node(join=["127.0.0.1:1"], start_timeout=3600)]
+            starts = [
+                aio.connect("127.0.0.1:1", timeout=3600),
+                aio.Node(join=["127.0.0.1:1"], start_timeout=3600, in_memory=True),
+            ]
             waits += [asyncio.ensure_future(start.__aenter__()) for start in starts]
             async with asyncio.timeout(20):
-                assert (await first.status()).replicas == 8
+                assert (await first.status()).replicas == 1
                 assert await asyncio.to_thread(lambda: "the program's own") == "the program's own"
             assert not any(wait.done() for wait in waits)
             for wait in waits:
@@ -350,7 +353,7 @@ def test_nodes_take_the_same_settings() -> None:
 
 def test_a_node_leaves(node: distkv.Node) -> None:
     async def story() -> None:
-        async with aio.Node(partitions=4) as first, aio.Node(join=[first.address]) as second:
+        async with aio.Node(partitions=4) as first, aio.Node(join=[first.address], in_memory=True) as second:
             assert await second.wait_departed(timeout=0) is False
             departed = asyncio.create_task(second.wait_departed())
             await second.leave(timeout=60)

@@ -1,6 +1,7 @@
 """The archive in a directory. `make test-archive` has the tests that need a bucket, or wait for a cluster's silence."""
 
 import math
+import os
 import shutil
 import subprocess
 import sys
@@ -15,7 +16,13 @@ from instances import DATA, cluster_of, is_whole, together, until
 
 @pytest.fixture
 def archived(service):
-    return {"ephemeral": True, "cluster_name": "shop", "archive": service.root / "archive"}
+    return {"ephemeral": True, "cluster_name": "shop", "archive": created(service.root / "archive")}
+
+
+def created(archive):
+    done = cli("archive", "create", archive, "--cluster-name", "shop")
+    assert (done.returncode, done.stderr) == (0, "")
+    return archive
 
 
 def is_archived(db):
@@ -28,9 +35,36 @@ def objects(settings, folder):
     return sorted((settings["archive"] / folder).glob("*[0-9]"))
 
 
-def cli(*arguments):
+def cli(*arguments, **variables):
     command = [sys.executable, "-m", "distkv", *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, env=os.environ | variables, check=False)
+
+
+def test_the_command_creates_an_archive_once_and_for_one_name(service, archived):
+    create = ["archive", "create", archived["archive"], "--cluster-name"]
+    assert "no backup or archived state" in cli("verify", archived["archive"]).stderr
+    with distkv.open(service.dir(0), **archived) as db:
+        db.put_many(DATA)
+        assert "exists already" in cli(*create, "shop").stdout
+        # Version 0.4.0 wrote no marker.
+        shutil.rmtree(archived["archive"] / "marker")
+        assert "given=`mail` found=`shop`" in cli(*create, "mail").stderr
+        assert "exists already" in cli(*create, "shop").stdout
+    assert distkv.verify_backup(archived["archive"]).keys == len(DATA)
+    for location, cause in [(service.root / "volume/archive", "mounted"), ("s3:/bucket", "not the URL of a bucket")]:
+        assert cause in cli("archive", "create", location, "--cluster-name", "shop").stderr
+    assert not (service.root / "volume").exists()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs LD_PRELOAD")
+@pytest.mark.parametrize("code", ["EPERM", "EOPNOTSUPP"])
+def test_a_volume_without_hard_links_is_named(tmp_path, code):
+    source, library = tmp_path / "no_links.c", tmp_path / "no_links.so"
+    source.write_text(f"#include <errno.h>\nint linkat(void) {{ errno = {code}; return -1; }}\n")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+    done = cli("archive", "create", tmp_path / "archive", "--cluster-name", "shop", LD_PRELOAD=str(library))
+    assert done.returncode == 1
+    assert "has no hard links" in done.stderr
 
 
 def test_a_service_returns_after_all_its_instances_have_stopped(service, archived):
@@ -69,7 +103,7 @@ def test_a_write_after_the_drain_survives_a_kill(service, archived, run, shared)
         os.kill(os.getpid(), 9)
     """
     assert run(program).returncode == -9
-    with distkv.Node(start_timeout=20, **archived) as node:
+    with distkv.Node(in_memory=True, start_timeout=20, **archived) as node:
         assert dict(node.client().scan()) == {b"before": b"1", b"after": b"2"}
 
 
@@ -88,7 +122,7 @@ def test_a_write_through_a_drained_instance_waits_for_the_archive_after_the_fina
 def test_the_lag_is_unknown_after_a_restart_until_the_archive_answers(service, archived):
     volume = service.root / "volume"
     volume.mkdir()
-    archived |= {"archive": volume / "archive", "ephemeral": False}
+    archived |= {"archive": created(volume / "archive"), "ephemeral": False}
     with distkv.open(service.dir(0), **archived) as db:
         assert is_archived(db)
     volume.rename(service.root / "unmounted")
@@ -100,7 +134,7 @@ def test_the_lag_is_unknown_after_a_restart_until_the_archive_answers(service, a
 def test_the_last_member_keeps_trying_while_the_archive_fails(service, archived):
     volume, away = service.root / "volume", service.root / "unmounted"
     volume.mkdir()
-    archived["archive"] = volume / "archive"
+    archived["archive"] = created(volume / "archive")
     with distkv.Node(service.dir(0), archive_interval=0.1, **archived) as node, ThreadPoolExecutor() as pool:
         db = node.client()
         assert is_archived(db)
@@ -118,8 +152,8 @@ def test_the_last_member_keeps_trying_while_the_archive_fails(service, archived)
 
 def test_recovery_keeps_a_pinned_feature_level(service, archived):
     for n in range(2):
-        with distkv.open(service.dir(n), feature_level=13, **archived) as db:
-            assert (db.increment("starts"), db.upgrade_status().level) == (n + 1, 13)
+        with distkv.open(service.dir(n), feature_level=18, **archived) as db:
+            assert (db.increment("starts"), db.upgrade_status().level) == (n + 1, 18)
 
 
 def test_a_node_on_a_persistent_disk_waits_for_its_peers_instead_of_refusing_the_archive(service, archived):
@@ -129,7 +163,7 @@ def test_a_node_on_a_persistent_disk_waits_for_its_peers_instead_of_refusing_the
         service.node(0, start_timeout=1, **archived | {"ephemeral": False})
 
 
-def test_a_stopped_member_resumes_unless_another_cluster_has_taken_over(service, archived):
+def test_a_stopped_member_resumes_as_the_same_cluster(service, archived):
     with distkv.open(service.dir(0), **archived) as db:
         db.put_many(DATA)
         cluster = db.status().cluster
@@ -141,8 +175,6 @@ def test_a_stopped_member_resumes_unless_another_cluster_has_taken_over(service,
     with distkv.open(service.dir(1), **archived) as db:
         assert is_whole(db)
         assert db.get("resumed") == b"yes"
-        with pytest.raises(distkv.WrongClusterError, match="taken over the archive"):
-            distkv.open(service.dir(0), **archived)
     assert cli("salvage", service.dir(0)).returncode == 0
 
 
@@ -181,9 +213,10 @@ def test_a_restore_at_a_time_undoes_later_writes(service, archived):
         assert "earliest=" in cli(*restore, "1h ago", "--data-dir", service.dir(2)).stderr
         assert "future" in cli(*restore, "2999-01-31T09:30:00Z", "--data-dir", service.dir(2)).stderr
         assert "offset" in cli(*restore, "2030-01-31 09:30:00", "--data-dir", service.dir(2)).stderr
-    with distkv.open(service.dir(1), drain_timeout=0.5, **archived) as db:
+    with pytest.raises(distkv.WrongClusterError, match="data of another cluster"):
+        distkv.open(service.dir(1), **archived)
+    with distkv.open(service.dir(1)) as db:
         assert db.get("other") == b"old"
-        until(lambda: any("data of another cluster" in problem for problem in db.health().problems))
 
 
 def test_old_states_are_deleted(service, archived):

@@ -20,10 +20,10 @@ MOMENT = timedelta(milliseconds=10)
 @pytest.mark.parametrize("form", [",".join, list, tuple, iter])
 def test_addresses_are_a_string_or_a_list(form):
     async def main(addresses):
-        async with aio.connect(form(addresses)) as db, aio.Node(join=form(addresses)):
+        async with aio.connect(form(addresses)) as db, aio.Node(join=form(addresses), in_memory=True):
             return len(await db.members())
 
-    with distkv.Node(partitions=1) as first, distkv.Node(join=form([first.address])) as second:
+    with distkv.Node(partitions=1) as first, distkv.Node(join=form([first.address]), in_memory=True) as second:
         addresses = [first.address, second.address]
         with distkv.connect(form(addresses)) as db:
             assert db.status().cluster == second.cluster == first.cluster

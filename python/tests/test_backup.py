@@ -45,6 +45,28 @@ def test_backup_and_restore(source: distkv.Client, tmp_path: Path) -> None:
         check_restored(restored, source)
 
 
+@pytest.mark.parametrize("keep", [False, True])
+def test_a_backup_with_tokens_needs_a_choice(source: distkv.Client, tmp_path: Path, keep: bool) -> None:
+    path = tmp_path / "store.backup"
+    source.create_token("root")
+    source.backup(path)
+
+    with distkv.Node() as node, node.client() as restored:
+        without_tokens = restored.access_list()
+        expected = source.access_list() if keep else without_tokens
+        with pytest.raises(distkv.InvalidArgumentError, match="keep_tokens"):
+            restored.restore(path, timeout=30)
+        restored.restore(path, keep_tokens=keep, timeout=30)
+        assert restored.access_list() == expected
+
+    with pytest.raises(distkv.InvalidArgumentError, match="keep_tokens"):
+        distkv.restore(path, tmp_path / "data")
+    assert not (tmp_path / "data").exists()
+    distkv.restore(path, tmp_path / "data", keep_tokens=keep)
+    with distkv.open(tmp_path / "data") as restored:
+        assert restored.access_list() == expected
+
+
 def test_backup_and_restore_with_asyncio(source: distkv.Client, tmp_path: Path) -> None:
     path = tmp_path / "store.backup"
 

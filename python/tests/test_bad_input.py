@@ -152,7 +152,7 @@ def test_connecting_to_nobody() -> None:
 def test_joining_nobody() -> None:
     began = time.monotonic()
     with pytest.raises(distkv.UnavailableError, match=re.escape(NOBODY)):
-        distkv.Node(join=[NOBODY], start_timeout=0.5)
+        distkv.Node(join=[NOBODY], start_timeout=0.5, in_memory=True)
     assert time.monotonic() - began < 5
 
 
@@ -160,7 +160,7 @@ def test_a_port_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         with pytest.raises(distkv.InvalidArgumentError, match=address):
-            distkv.Node(listen=address)
+            distkv.Node(listen=address, in_memory=True)
 
 
 def test_a_directory_in_use_by_this_process(tmp_path: Path) -> None:
@@ -196,4 +196,4 @@ def test_a_directory_that_is_a_file(tmp_path: Path) -> None:
 
 def test_settings_other_than_the_clusters(node: distkv.Node) -> None:
     with pytest.raises(distkv.InvalidArgumentError, match="partitions"):
-        distkv.Node(join=[node.address], partitions=128)
+        distkv.Node(join=[node.address], partitions=128, in_memory=True)

@@ -32,6 +32,6 @@ def test_str_and_bytes_find_the_same_entry(db: distkv.Client) -> None:
 
 def test_the_answers_of_a_failure_accept_str(partly: distkv.Client) -> None:
     with pytest.raises(distkv.Error) as caught:
-        partly.get_many(map(str, range(64)), timeout=0.3)
+        partly.get_many(map(str, range(64)), by_partition=True, timeout=0.3)
     assert isinstance(caught.value.answers, distkv.ByKey)
     assert "0" in caught.value.answers

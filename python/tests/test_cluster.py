@@ -13,7 +13,7 @@ def nodes() -> Iterator[list[distkv.Node]]:
     with ExitStack() as stack:
         nodes = [stack.enter_context(distkv.Node(partitions=8))]
         for zone in ("b", "c"):
-            nodes.append(stack.enter_context(distkv.Node(join=[nodes[0].address], zone=zone)))
+            nodes.append(stack.enter_context(distkv.Node(join=[nodes[0].address], zone=zone, in_memory=True)))
         until = time.monotonic() + 60
         while not all(settled(node) for node in nodes):
             assert time.monotonic() < until, [node.status() for node in nodes]

@@ -38,7 +38,7 @@ def test_only_another_name_is_refused(service: Instances) -> None:
             with distkv.connect(location, cluster_name=name) as db:
                 assert db.get("key") == b"value"
     with pytest.raises(distkv.WrongClusterError, match=MISMATCH):
-        distkv.Node(join=address, bootstrap=True, cluster_name="staging")
+        distkv.Node(join=address, bootstrap=True, cluster_name="staging", in_memory=True)
     get, env = ["get", "key", "--endpoints", address], service.env | {"DISTKV_CLUSTER_NAME": "staging"}
     assert service.run(*get, env=env).wait() == 1
     assert service.run(*get, "--cluster-name=shop", env=env).wait() == 0
@@ -98,7 +98,7 @@ def test_an_unnamed_cluster_is_joined_only_if_the_name_lists_it(service: Instanc
 
 
 def test_a_matching_name_is_preferred_to_none() -> None:
-    with distkv.Node() as other, distkv.Node(cluster_name="shop") as shop:
+    with distkv.Node() as other, distkv.Node(cluster_name="shop", in_memory=True) as shop:
         shop.client().put("key", "value")
-        with distkv.Node(join=[other.address, shop.address], cluster_name="shop") as node:
+        with distkv.Node(join=[other.address, shop.address], cluster_name="shop", in_memory=True) as node:
             assert node.client().get("key") == b"value"

@@ -42,7 +42,7 @@ def site(db, name, **cache):
     return override_settings(CACHES={"default": default}, SESSION_ENGINE="distkv.contrib.django")
 
 
-def test_django_evicts_by_expiry_but_no_sessions_or_locks(db, name):
+def test_django_evicts_the_oldest_writes_but_no_sessions_or_locks(db, name):
     with site(db, name):
         cache, sessions = caches["default"], [django.SessionStore() for _ in range(100)]
         for session in sessions:
@@ -50,12 +50,12 @@ def test_django_evicts_by_expiry_but_no_sessions_or_locks(db, name):
             session.save()
         with cache.lock("import", timeout=600) as lock:
             cache.set("permanent", PAGE, None)
-            cache.set_many({f"long{n}": PAGE for n in range(5)}, 86400)
-            cache.set_many({f"short{n}": PAGE for n in range(300)}, 3600)
-            until(lambda: len(cache.keys("short*")) < 45)
+            cache.set_many({f"long{n}": PAGE for n in range(300)}, 86400)
+            cache.set_many({f"short{n}": PAGE for n in range(3)}, 3600)
+            until(lambda: len(cache.keys("long*")) < 50)
             assert lock.owned()
-        assert cache.keys("short*")
-        assert (len(cache.keys("long*")), cache.has_key("permanent")) == (5, True)
+        assert cache.keys("long*")
+        assert (len(cache.keys("short*")), cache.has_key("permanent")) == (3, False)
         assert all(django.SessionStore(it.session_key)["cart"] == PAGE for it in sessions)
 
 
@@ -65,6 +65,27 @@ def test_sessions_that_cannot_be_told_apart_are_an_error(db, name):
 
     with site(db, name, KEY_FUNCTION=hashed), pytest.raises(ImproperlyConfigured, match="SESSION_CACHE_ALIAS"):
         caches["default"].set("page", PAGE)
+    with site(db, name, KEY_FUNCTION=hashed), pytest.raises(ImproperlyConfigured, match="SESSION_CACHE_ALIAS"):
+        caches["default"].clear()
+
+
+@pytest.mark.parametrize("empty", [django.Cache.clear, lambda cache: cache.delete_pattern("*")])
+def test_emptying_the_cache_leaves_sessions_unless_they_are_named(db, name, empty):
+    with site(db, name):
+        cache, session = caches["default"], django.SessionStore()
+        session.update({"user": "ada", "_session_expiry": 600})
+        session.save()
+        cache.set_many(dict.fromkeys(["page", "django.contrib.sessions.cached_db1"], 1))
+        empty(cache)
+        assert cache.keys("*") == [session.cache_key]
+        assert django.SessionStore(session.session_key)["user"] == "ada"
+        assert (cache.delete_pattern("django.contrib.sessions.*"), cache.keys("*")) == (1, [])
+
+
+def test_the_copy_of_a_cached_db_session_is_short_lived(cache):
+    for timeout in (None, 86400):
+        cache.set("django.contrib.sessions.cached_db1", {}, timeout)
+        assert 0 < cache.ttl("django.contrib.sessions.cached_db1") <= 300
 
 
 def test_flask_caching_evicts_entries_without_a_timeout_but_no_sessions(db, name):
@@ -87,11 +108,14 @@ def test_a_wrong_max_size_is_an_error(db, size):
         django.Cache(db, {"OPTIONS": {"max_size": size}}).get("k")
 
 
-def test_an_older_cluster_gets_a_warning_and_still_counts(caplog):
-    with distkv.Node(feature_level=17) as node, node.client() as db:
-        cache = cachelib.Cache(db, max_size="1MiB")
-        assert [cache.inc("hits"), cache.inc("hits"), cache.set("k", 1)] == [1, 2, True]
-    assert caplog.text.count("upgrade finalize") == 1
+def test_a_refused_quota_gets_one_warning_and_the_cache_still_works(db, name, caplog, monkeypatch):
+    def refuse(*_):
+        raise distkv.UnavailableError("no quorum")
+
+    monkeypatch.setattr(distkv.Client, "_limit_cache", refuse)
+    cache = cachelib.Cache(db, key_prefix=name, max_size="1MiB")
+    assert [cache.inc("hits"), cache.inc("hits"), cache.set("k", 1)] == [1, 2, True]
+    assert caplog.text.count("cannot set the cache's max_size") == 1
 
 
 def test_concurrent_increments_need_no_transaction_and_keep_the_timeout(cache, monkeypatch):

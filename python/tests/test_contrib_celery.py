@@ -117,22 +117,32 @@ def test_scheduled_tasks_come_first_and_then_priorities(app, connection, store):
     assert " ".join(names) == "scheduled None 2 high 5 3 6 9 99"
 
 
-def test_reports_hide_tokens_and_ssl_gets_a_warning(caplog):
+def test_reports_hide_tokens():
     url = "distkv://127.0.0.1:1,127.0.0.1:2?timeout=3&token=secret&cluster_name=a"
     with Celery(broker=url, backend=url, set_as_current=False) as app:
-        app.conf.update(broker_transport_options={"token": "secret"}, broker_use_ssl=True, others={"a": [url]})
+        app.conf.update(broker_transport_options={"token": "secret"}, others={"a": [url]})
         _secrets.redact_stats()
         step, worker = ConnectionStep(Mock()), Mock(connection=app.connection())
         report, info = app.bugreport(), str(step.info(worker))
         assert pickle.loads(pickle.dumps(worker.connection)).hostname == url
         assert ("secret" in report + info, "cluster_name=a" in report, "127.0.0.1:2" in info) == (False, True, True)
-    assert caplog.text.count("broker_use_ssl has no effect") == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"token": "token", "secret": None}])
+def test_ssl_without_tls_is_refused(app):
+    app.conf.update(broker_use_ssl=True)
+    with pytest.raises(exceptions.ImproperlyConfigured, match="without TLS"):
+        app.send_task("task")
+
+
+def test_ssl_accepts_tls_in_the_url():
+    assert kombu.Connection("distkv://127.0.0.1:1?tls_dir=tls", ssl=True).transport.store.has_tls
 
 
 def test_a_secret_is_passed_on_and_hidden():
     secret = "0123456789abcdef" * 4
     with distkv.Node(secret=secret) as node, Celery(broker=f"distkv://{node.address}", set_as_current=False) as app:
-        app.conf.update(broker_transport_options={"secret": [secret]})
+        app.conf.update(broker_transport_options={"secret": [secret]}, broker_use_ssl=True)
         app.send_task("task")
         assert node.client().count("_queues/")
         app.conf.update(other=f"distkv://a:1?secret={secret}&token={secret}")
@@ -227,12 +237,19 @@ def test_workers_with_one_name_each_get_only_new_commands(connection):
         assert [first().payload, first().payload, second().payload] == ["early", "late", "late"]
 
 
-@pytest.mark.parametrize(("kind", "routed"), [("topic", 1), ("fanout", 1), ("direct", 0)])
-def test_a_producer_need_not_know_the_type_of_an_exchange(connection, store, caplog, kind, routed):
+@pytest.mark.parametrize("kind", ["topic", "fanout"])
+def test_a_producer_need_not_know_the_type_of_an_exchange(connection, store, kind):
     kombu.Queue("q", kombu.Exchange("e", kind), "feed.#")(connection).declare()
     with connection.clone() as other:
         other.Producer().publish("body", exchange="e", routing_key="feed.x", headers={"task": "add"})
-    assert (store.queue("q").stats().ready, caplog.text.count("is dropped")) == (routed, 1 - routed)
+    assert store.queue("q").stats().ready == 1
+
+
+def test_a_task_without_a_route_raises(app, connection, store):
+    kombu.Queue("q", exchange := kombu.Exchange("e", "direct"), "feed.#")(connection).declare()
+    with pytest.raises(distkv.NotFoundError, match=r"no queue is bound to exchange 'e' for routing key 'feed\.x'"):
+        app.send_task("add", exchange=exchange, routing_key="feed.x")
+    assert store.queue("q").stats().ready == 0
 
 
 def test_a_nested_chord_needs_no_stored_results(app, connection):

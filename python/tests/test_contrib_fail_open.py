@@ -61,7 +61,7 @@ def test_django_skips_the_store_until_it_is_back(down, service, caplog, monkeypa
 
 
 def test_another_cluster_at_the_address_is_an_outage(down, service):
-    service.enter_context(distkv.Node(listen=service.address(0), partitions=1))
+    service.enter_context(distkv.Node(listen=service.address(0), partitions=1, in_memory=True))
     with pytest.raises(distkv.WrongClusterError):
         until(lambda: down.get("k"))
     assert not cachelib.Cache(down, fail_open=True).set("k", 1)
@@ -152,6 +152,20 @@ def test_only_reading_a_cached_db_session_fails_open(service):
         start(service)
         until(lambda: not probes())
         assert list(client.scan(prefix="django//", keys_only=True, timeout=60)) == [f"django//:1:{read}".encode()]
+
+
+def test_an_outdated_cached_db_session_is_deleted_without_fail_open(service):
+    node = start(service)
+    with until(lambda: [distkv.connect(node.address, timeout=0.3)])[0] as client:
+        cache, key = django.Cache(client, {}), "django.contrib.sessions.cached_db1"
+        client.put(f"django//:1:{key}", "old", timeout=60)
+        node.close()
+        with pytest.raises(OUTAGE):
+            cache.set(key, "changed")
+        assert cache.get(key) is None
+        start(service)
+        until(lambda: not probes())
+        assert client.count("django//", timeout=60) == 0
 
 
 def test_other_errors_are_raised(db):

@@ -107,9 +107,7 @@ def test_an_unchanged_channel_is_stored_once_and_freed(db, saver):
     assert db.count(saver._store.prefix) == 0
 
 
-@pytest.mark.parametrize("share", [True, False])
-def test_a_state_may_exceed_the_limits_of_a_value_and_a_transaction(db, own, share):
-    saver = DistkvSaver(db, key_prefix=own.decode(), share_channels=share)
+def test_a_state_may_exceed_the_limits_of_a_value_and_a_transaction(saver):
     document = random.Random(1).randbytes(17 << 20)
     reader(saver).invoke({"document": document}, thread("t"))
     saver.copy_thread("t", "copy")

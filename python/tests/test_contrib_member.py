@@ -123,6 +123,18 @@ def test_a_process_exits_while_its_cluster_is_down(play, setup):
     play("Cache(first + '&start_timeout=600')", setup)
 
 
+def test_a_call_does_not_wait_forever_for_the_start(play):
+    program = """
+        distkv.contrib._member._CALL_SECONDS = 0.1
+        cache = Cache(first + "&start_timeout=600")
+        try:
+            cache.inc("n")
+        except distkv.UnavailableError as error:
+            print("still starting" in str(error))
+    """
+    assert play(program) == "True"
+
+
 def test_a_call_during_the_start_lets_other_greenlets_run(play):
     program = """
         import gevent

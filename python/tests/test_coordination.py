@@ -93,7 +93,7 @@ def test_a_lease_is_used_and_revoked_by_its_id(kv, own):
 
 
 def test_the_holder_of_a_broken_lock_is_told(kv, own):
-    with kv.lock(own, ttl=3) as lock:
+    with pytest.raises(distkv.ConflictError, match="lost before its block"), kv.lock(own, ttl=3) as lock:
         assert not lock.wait_lost(0.01)
         kv.delete(lock.fence.key)
         assert lock.wait_lost(WAIT) and lock.lost
@@ -118,20 +118,16 @@ def test_an_exception_releases_the_lock_and_revokes_the_lease(kv, own):
     assert kv.try_lock(own).release()
 
 
-def test_garbage_collection_releases_a_lock(kv, own):
-    with pytest.warns(RuntimeWarning, match="keep it in a variable"):
-        token = kv.lock(own, ttl=600).token
-    with kv.lock(own, timeout=WAIT) as lock:
-        assert lock.token > token
-
-
-def test_a_with_block_may_outlast_its_client(node, own):
+def test_only_the_block_of_a_lock_reports_that_its_client_was_closed(node, own):
     db = node.client()
-    with db.lock(own) as lock, db.lease() as lease, db.watch(own) as watch:
+    lock = db.lock(own).__enter__()
+    with db.lease() as lease, db.watch(own) as watch:
         db.close()
         assert lock.wait_lost(WAIT) and lease.wait_lost(WAIT)
         with pytest.raises(distkv.ClosedError):
             next(watch)
+    with pytest.raises(distkv.ClosedError):
+        lock.__exit__(None, None, None)
 
 
 def test_handles_keep_their_client_open(node, db, own):

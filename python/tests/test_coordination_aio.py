@@ -69,8 +69,9 @@ def test_closing_the_watch_ends_iteration_and_closing_the_client_raises(run, own
         await asyncio.sleep(0)
         await first.close()
         assert await ended == []
-        async with lock:
-            await db.close()
+        with pytest.raises(distkv.ClosedError):
+            async with lock:
+                await db.close()
         with pytest.raises(distkv.ClosedError):
             await failed
         assert await lost and await lock.wait_lost()

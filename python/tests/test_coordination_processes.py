@@ -15,10 +15,10 @@ WAIT = 60
 
 STOPPED_HOLDER = """
 import sys
-import distkv
+import distkv, pytest
 
 db = distkv.connect(sys.argv[1], timeout=30)
-with db.lock("stopped", ttl=3) as lock:
+with pytest.raises(distkv.ConflictError, match="lost before its block"), db.lock("stopped", ttl=3) as lock:
     db.put("stopped", "first holder", fence=lock)
     print(lock.token, flush=True)
     sys.stdin.readline()

@@ -70,7 +70,7 @@ class Blocked(logging.Handler):
 logging.basicConfig(level=logging.INFO, handlers=[Blocked()])
 distkv._gevent.stop()  # Calls no longer yield, so the records of the join stay queued until exit.
 node = distkv.Node(partitions=1)
-other = distkv.Node(join=node.address)
+other = distkv.Node(join=node.address, in_memory=True)
 """
 
 

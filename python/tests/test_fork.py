@@ -120,7 +120,7 @@ def test_a_child_stays_bound_to_the_cluster(run: Run) -> None:
     program = """
         db = connect()
         node.close()
-        other = distkv.Node(listen=node.address, partitions=1)
+        other = distkv.Node(listen=node.address, partitions=1, in_memory=True)
         join(fork(lambda: print(failure(db.put, "k", "v", timeout=0.5) is not None)))
         print(other.client().get("k"))
     """

@@ -92,7 +92,7 @@ os._exit(os.wait()[1] != 0)
 def test_an_exit_without_finalization_drains():
     program = """
 import ctypes, sys, distkv
-node = distkv.Node(join=[sys.argv[1]], ephemeral=True)
+node = distkv.Node(join=[sys.argv[1]], ephemeral=True, in_memory=True)
 print(len(node.client().members()), flush=True)
 ctypes.PyDLL(None).exit(0)
 """

@@ -35,7 +35,7 @@ def expect_interrupt(blocked):
 def test_while_a_node_starts(run: Run) -> None:
     program = """
 def blocked():
-    distkv.Node(join=["127.0.0.1:1"], start_timeout=60)
+    distkv.Node(join=["127.0.0.1:1"], start_timeout=60, in_memory=True)
 expect_interrupt(blocked)
 """
     assert float(succeeded(run(FRAME + program))) < 2
@@ -56,7 +56,7 @@ with distkv.Node(sys.argv[1], bootstrap=True) as node:
 def test_while_a_put_waits(run: Run) -> None:
     program = """
 left = distkv.Node(partitions=4)
-right = distkv.Node(join=[left.address])
+right = distkv.Node(join=[left.address], in_memory=True)
 db = left.client()
 while left.status().under_replicated or left.status().moves:
     time.sleep(0.02)
@@ -107,7 +107,7 @@ print(db.get("k").decode())
 def test_while_an_update_waits(run: Run) -> None:
     program = """
 left = distkv.Node(partitions=4)
-right = distkv.Node(join=[left.address])
+right = distkv.Node(join=[left.address], in_memory=True)
 db = left.client()
 while left.status().under_replicated or left.status().moves:
     time.sleep(0.02)
@@ -136,7 +136,7 @@ print(db.get("k"))
 def test_while_a_transaction_waits_for_a_read(run: Run) -> None:
     program = """
 left = distkv.Node(partitions=4)
-right = distkv.Node(join=[left.address])
+right = distkv.Node(join=[left.address], in_memory=True)
 db = left.client()
 while left.status().under_replicated or left.status().moves:
     time.sleep(0.02)
@@ -165,7 +165,7 @@ import asyncio
 from distkv import aio
 def blocked():
     async def story():
-        await aio.Node(join=["127.0.0.1:1"], start_timeout=60)
+        await aio.Node(join=["127.0.0.1:1"], start_timeout=60, in_memory=True)
     asyncio.run(story())
 expect_interrupt(blocked)
 """
@@ -183,7 +183,7 @@ def enough(*_):
 signal.signal(signal.SIGINT, enough)
 def blocked():
     try:
-        distkv.Node(join=["127.0.0.1:1"], start_timeout=60)
+        distkv.Node(join=["127.0.0.1:1"], start_timeout=60, in_memory=True)
     except Enough:
         raise KeyboardInterrupt
 expect_interrupt(blocked)

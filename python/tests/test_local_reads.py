@@ -56,7 +56,7 @@ def test_the_default_consistency_does_not_change(nodes):
 
 def test_get_many_is_local_and_of_one_instant(nodes):
     db, keys = with_leases(nodes[0]), [f"many {n}" for n in range(64)]
-    until(lambda: is_local(nodes[0].http_address, lambda: db.get_many(keys, consistency="lease"), 4))
+    until(lambda: is_local(nodes[0].http_address, lambda: db.get_many(keys, consistency="lease", by_partition=True), 4))
     db.colocate("group/", 1, timeout=30)
     groups = [[f"group/{group}/{n}" for n in range(50)] for group in range(4)]
     with ThreadPoolExecutor() as pool:
@@ -85,15 +85,6 @@ def test_a_key_with_a_ttl_is_local_and_still_expires_on_time(nodes):
 def test_leases_end_without_reads(nodes):
     until(lambda: with_leases(nodes[0]) and metric(nodes[0].http_address, "read_leases") > 0)
     until(lambda: metric(nodes[0].http_address, "read_leases") == 0)
-
-
-def test_an_older_cluster_asks_its_leaders(service):
-    nodes = service.three(feature_level=12, **SETTINGS)
-    for node in nodes:
-        get_all(node.client())
-        assert metric(node.http_address, "read_leases") == 0
-    nodes[0].client().finalize_upgrade(timeout=30)
-    together(with_leases, nodes)
 
 
 def test_the_cache_adapters_use_lease_reads(service):

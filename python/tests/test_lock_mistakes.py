@@ -1,6 +1,7 @@
 """Common mistakes with locks and leases work, raise or warn."""
 
 import asyncio
+import gc
 import json
 import os
 import socket
@@ -9,7 +10,6 @@ import sys
 
 import distkv
 import pytest
-from conftest import succeeded
 from distkv import aio
 
 WAIT = 60
@@ -42,81 +42,70 @@ def test_an_asyncio_lock_serves_one_block(db, own):
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("take", [lambda db: db.lock("x"), lambda db: db.campaign("x", ""), lambda db: db.lease()])
-def test_dropping_what_is_held_warns(db, take):
+@pytest.mark.parametrize("face", ["blocking", "asyncio"])
+def test_what_is_held_lasts_without_a_reference(node, db, own, face):
+    def calls(client):
+        yield client.try_lock(own, ttl=600)
+        yield client.campaign(own, "me", ttl=600)
+
     async def main():
-        await take(aio.Client(db))
+        for call in calls(aio.Client(client)):
+            await call
+        await aio.Client(client).put(own, "", lease=await aio.Client(client).lease(600))
 
-    with pytest.warns(RuntimeWarning, match="keep it in a variable") as warned:
-        take(db)
+    with node.client() as client:
+        if face == "asyncio":
+            asyncio.run(main())
+        else:
+            assert all(calls(client))
+            client.put(own, "", lease=client.lease(600))
+        gc.collect()
+        # The wait would outlast a release in the background.
+        with pytest.raises(distkv.ConflictError):
+            db.lock(own, timeout=0.3)
+        assert (db.leader(own).value, own in db) == (b"me", True)
+    assert db.lock(own, timeout=WAIT).release()
+    assert db.campaign(own, "next", timeout=WAIT).release()
+
+
+def test_a_lock_without_a_reference_keeps_its_client_open(node, db, own):
+    fence = distkv.connect(node.address).lock(own, ttl=600).fence
+    with pytest.raises(distkv.ConflictError):
+        db.lock(own, timeout=0.3)
+    assert db.delete(fence.key, if_revision=fence.token)
+
+
+def test_a_failed_try_as_the_fence_is_refused(db, own):
+    writes = [
+        lambda client, fence: client.put(own, "1", ttl=600, fence=fence),
+        lambda client, fence: client.put(own, "1", fence=fence),
+        lambda client, fence: client.delete(own, fence=fence),
+        lambda client, fence: client.commit([], [("put", own, "1")], fence=fence),
+    ]
+    db[own] = "0"
+    with db.lock(own, ttl=600):
+        for write in writes:
+            with pytest.raises(TypeError, match="check that the lock was acquired"):
+                write(db, db.try_lock(own))
+            with pytest.raises(TypeError, match="check that the lock was acquired"):
+                asyncio.run(write(aio.Client(db), db.try_lock(own)))
+    assert db[own] == b"0"
+
+
+def test_a_block_whose_lock_was_lost_raises(db, own):
+    async def main():
+        async with aio.Client(db).campaign(own, "me", ttl=600) as leadership:
+            db.delete(leadership.fence.key)
+
+    with pytest.raises(distkv.ConflictError, match="lost before its block"), db.lock(own, ttl=600) as lock:
+        db.delete(lock.fence.key)
+    with pytest.raises(distkv.ConflictError, match="lost before its block"):
         asyncio.run(main())
-    assert [warning.filename for warning in warned] == [__file__] * 2
-    with pytest.warns(RuntimeWarning), pytest.raises(ZeroDivisionError):
-        print(take(db), 1 / 0)
-
-
-def test_a_failed_try_as_the_fence_warns(db, own):
-    def writes(client, **fence):
-        yield client.put(own, "1", ttl=600, **fence)
-        yield client.put(own, "1", **fence)
-        yield client.delete(own, **fence)
-        yield client.commit([], [("put", own, "1")], **fence)
-
-    async def main(**fence):
-        list(writes(db, **fence))
-        for write in writes(aio.Client(db), **fence):
-            await write
-
-    with db.lock(own, ttl=600), pytest.warns(RuntimeWarning, match="not fenced") as warned:
-        asyncio.run(main(fence=db.try_lock(own)))
-    assert [warning.filename for warning in warned] == [__file__] * 8
-    asyncio.run(main())
-
-
-def test_an_optional_fence_does_not_warn_without_a_failed_try(run):
-    succeeded(run("import distkv; distkv.Node().client().put('key', '', fence=None)"))
-
-
-def test_clear_keeps_locks_or_warns_once(run):
-    program = """
-        import asyncio, sys
-        import distkv
-
-        db, keep = distkv.Node().client(), sys.argv[1] == "keep"
-        for clear in (db.clear, lambda **options: asyncio.run(distkv.aio.Client(db).clear(**options))):
-            with db.lock("job"):
-                db["key"] = "1"
-                clear(keep_locks=keep)
-                print(len(db))
-    """
-    assert succeeded(run(program, "keep")).split() == ["1", "1"]
-    done = run(program, "delete")
-    assert (done.stdout.split(), done.stderr.count("keep_locks=True")) == (["0", "0"], 1)
-
-
-@pytest.mark.parametrize(
-    ("statement", "warned"),
-    [
-        ("db.clear(keep_jobs=True); asyncio.run(aio.clear(keep_jobs=True)); assert len(db) == 3", []),
-        ("db.clear(keep_locks=True)", ["jobs"]),
-        ("distkv.Map(db, '_').clear()", ["locks", "jobs"]),
-        ("db.popitem(), db.popitem()", ["locks", "jobs"]),
-        ("asyncio.run(aio.popitem())", ["locks"]),
-        ("for key in db: del db[key]", ["locks", "jobs"]),
-        ("for key in (view := distkv.Map(db, '_q')): del view[key]", ["jobs"]),
-    ],
-)
-def test_mappings_keep_jobs_and_locks_or_warn(run, statement, warned):
-    program = f"""
-        import asyncio, distkv
-
-        aio = distkv.aio.Client(db := distkv.Node().client())
-        db["key"] = db.queue("mail").put("")
-        with db.lock("billing"):
-            {statement}
-    """
-    done = run(program)
-    assert (done.returncode, [kind for kind in ("locks", "jobs") if f"keep_{kind}=" in done.stderr]) == (0, warned)
+    with pytest.raises(KeyError), db.lock(own, ttl=600) as lock:
+        db.delete(lock.fence.key)
+        raise KeyError
+    with db.lock(own, ttl=600) as lock:
+        assert lock.release()
 
 
 def test_a_cancelled_release_completes(kv, own):

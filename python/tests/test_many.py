@@ -79,7 +79,8 @@ def test_changes_to_one_key_are_made_in_their_order(kv: distkv.Client, own: byte
 
 def test_reads_of_many_may_be_stale_or_near(kv: distkv.Client, own: bytes) -> None:
     keys = [own + b"%d" % n for n in range(20)]
-    kv.put_many({key: key for key in keys})
+    # A stale read may miss a part of a transaction that has just committed.
+    kv.put_many({key: key for key in keys}, by_partition=True)
     expected = {key: key for key in keys}
     assert kv.get_many(keys, consistency="stale") == expected
     assert kv.get_many(keys, consistency="lease", prefer="nearest") == expected
@@ -173,8 +174,10 @@ def test_values_that_are_too_much_together(db: distkv.Client) -> None:
     db.put("small", "")
     db.put("big", bytes(8 * MIB), timeout=30)
     # 32 times 8 MiB are just what one answer may hold.
-    with pytest.raises(distkv.TooLargeError, match="failed=`8` of=`41`") as caught:
+    with pytest.raises(distkv.TooLargeError, match="request fewer keys"):
         db.get_many(["small"] + ["big"] * 40, timeout=60)
+    with pytest.raises(distkv.TooLargeError, match="failed=`8` of=`41`") as caught:
+        db.get_many(["small"] + ["big"] * 40, by_partition=True, timeout=60)
     answers = caught.value.answers
     assert isinstance(answers, dict)
     assert list(answers) == [b"small", b"big"]
@@ -196,7 +199,7 @@ def failures(raised: distkv.Error, answers: list[Any]) -> int:
 
 def test_reads_of_which_some_fail(partly: distkv.Client) -> None:
     with pytest.raises(distkv.Error) as caught:
-        partly.get_many(map(str, range(64)), timeout=1)
+        partly.get_many(map(str, range(64)), by_partition=True, timeout=1)
     answers = caught.value.answers
     assert isinstance(answers, dict)
     assert list(answers) == [str(n).encode() for n in range(64)]
@@ -209,7 +212,7 @@ def test_reads_of_which_some_fail(partly: distkv.Client) -> None:
 
 def test_writes_of_which_some_fail(partly: distkv.Client) -> None:
     with pytest.raises(distkv.Error) as caught:
-        partly.put_many({f"new {n}": str(n) for n in range(64)}, timeout=1)
+        partly.put_many({f"new {n}": str(n) for n in range(64)}, by_partition=True, timeout=1)
     answers = caught.value.answers
     assert isinstance(answers, dict)
     assert list(answers) == [f"new {n}".encode() for n in range(64)]
@@ -227,7 +230,7 @@ def test_changes_of_which_some_fail(partly: distkv.Client) -> None:
     changes: list[Any] = [("put", f"changed {n}", "") for n in range(32)]
     changes += [("delete", f"changed {n}") for n in range(32)]
     with pytest.raises(distkv.Error) as caught:
-        partly.batch(changes, timeout=1)
+        partly.batch(changes, by_partition=True, timeout=1)
     answers = caught.value.answers
     assert isinstance(answers, list)
     assert failures(caught.value, answers) % 2 == 0

@@ -32,15 +32,13 @@ def test_metrics_with_asyncio() -> None:
 
 def test_only_the_plaintext_warning_is_printed_by_default(run: Run) -> None:
     program = """
-        import socket, distkv
-        with socket.create_server(("0.0.0.0", 0)) as probe:
-            port = probe.getsockname()[1]
-        distkv.Node(partitions=1, listen=f"0.0.0.0:{port}", advertise=f"127.0.0.1:{port}").close()
+        import distkv
+        distkv.Node(partitions=1, secret="0123456789abcdef" * 2, allow_plaintext=True).close()
     """
     done = run(program)
     assert done.returncode == 0, done.stderr
     (line,) = done.stderr.splitlines()
-    assert "beyond loopback without TLS" in line
+    assert "allow_plaintext gives full access" in line
 
 
 # Configures logging after the node has started.

@@ -79,5 +79,5 @@ def test_the_source_distribution_is_whole(tmp_path: Path) -> None:
     assert {"kvcore", "distkv-python"} <= {package["name"] for package in told["packages"]}
     # What cargo does not know of: what the core's build script reads, and the licence.
     protocol = [path.name for path in (REPOSITORY / "proto/distkv/v1").glob("*.proto")]
-    assert sorted(path.name for path in (source / "kvcore/proto/distkv/v1").iterdir()) == sorted(protocol)
+    assert sorted(path.name for path in (source / "kvcore/crates/rpc/proto/distkv/v1").iterdir()) == sorted(protocol)
     assert (source / "LICENSE").read_text() == (REPOSITORY / "LICENSE").read_text()

@@ -121,7 +121,7 @@ import distkv
 from distkv import aio
 
 left = distkv.Node(partitions=4)
-right = distkv.Node(join=[left.address])
+right = distkv.Node(join=[left.address], in_memory=True)
 while left.status().under_replicated or left.status().moves:
     time.sleep(0.02)
 right.close()

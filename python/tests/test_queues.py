@@ -26,7 +26,7 @@ def test_a_block_retries_on_an_exception_and_acknowledges_on_success(queue: dist
     job_id = queue.put("a")
     with pytest.raises(KeyError), queue.claim(WAIT, max_attempts=1):
         raise KeyError
-    assert queue.dead() == [distkv.DeadJob(id=job_id, value=b"a", attempts=1)]
+    assert [(it.id, it.value, it.attempts) for it in queue.dead()] == [(job_id, b"a", 1)]
     assert queue.requeue(job_id)
     with queue.claim(WAIT) as job:
         assert not job.lost
@@ -56,7 +56,7 @@ def test_a_block_reports_a_lost_claim_unless_it_raises(queue: distkv.Queue) -> N
 
 def test_garbage_collection_retries_a_job(queue: distkv.Queue) -> None:
     queue.put("")
-    assert [queue.claim(WAIT, ttl=600).attempts for _ in range(2)] == [1, 2]
+    assert [queue.claim(WAIT, ttl=600, backoff=0).attempts for _ in range(2)] == [1, 2]
 
 
 @pytest.mark.parametrize("wrong", ["job", "soon", -1])
@@ -84,7 +84,7 @@ def test_cancellation_loses_no_job(db: distkv.Client) -> None:
         job = await queue.claim(WAIT, max_attempts=1)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(work(job), 0.1)
-        assert await queue.dead() == [distkv.DeadJob(id=job_id, value=b"a", attempts=1)]
+        assert [(it.id, it.value, it.attempts) for it in await queue.dead()] == [(job_id, b"a", 1)]
         assert (await queue.requeue(job_id), (await queue.stats()).dead) == (True, 0)
         async with await queue.claim(WAIT):
             pass
@@ -116,9 +116,9 @@ print(queue.claim(30).value)
 @pytest.mark.parametrize(
     ("statement", "attempts"),
     [
-        ("signal.signal(signal.SIGTERM, signal.SIG_DFL); job = queue.claim()", 2),
+        ("signal.signal(signal.SIGTERM, signal.SIG_DFL); job = queue.claim(backoff=0)", 2),
         ("job = queue.claim(); signal.raise_signal(signal.SIGTERM)", 1),
-        ("job = queue.claim(); 1 / 0", 2),
+        ("job = queue.claim(backoff=0); 1 / 0", 2),
         ("hold(sys.exit)", 1),
         ("hold(interrupt)", 1),
         ("hold(lambda: 1 / 0)", 2),
@@ -135,7 +135,7 @@ def test_exit_uses_an_attempt_unless_the_program_was_stopped(
 def interrupt():
     signal.raise_signal(signal.SIGINT)
 def hold(end):
-    job = queue.claim()
+    job = queue.claim(backoff=0)
     end()
 async def block(end):
     async with await async_queue.claim():

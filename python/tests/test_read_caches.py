@@ -94,9 +94,9 @@ def is_cached(addresses, read):
 def lone(service):
     """The host of a shared store with a sole voter, a worker, and the host's HTTP address."""
     http = service.address(10)
-    settings = {"shared": True, "local_reads": True, "http_listen": http}
+    settings = {"shared": True, "partitions": 8, "local_reads": True, "http_listen": http}
     host, worker = (service.enter_context(distkv.open(service.dir(0), **settings)) for _ in range(2))
-    host.put_many(DATA, timeout=30)
+    host.put_many(DATA, by_partition=True, timeout=30)
     return host, worker, [http]
 
 
@@ -142,7 +142,7 @@ def test_only_writes_of_cached_keys_wait(lone):
     host, worker, http = lone
     until(lambda: is_cached(http, lambda: get_all(worker)))
     before = total(http, "read_lease_wait_seconds_count")
-    host.put_many({f"other {n}": "" for n in range(64)})
+    host.put_many({f"other {n}": "" for n in range(64)}, by_partition=True)
     assert total(http, "read_lease_wait_seconds_count") == before
     for _ in range(3):
         host.put("key 1", "new")
@@ -161,15 +161,12 @@ def test_a_close_ends_the_leases(lone, service):
     assert not marker.exists()
 
 
-def test_a_spare_and_its_worker_cache_from_feature_level_17_on(service):
+def test_a_spare_and_its_worker_cache_but_a_thin_client_does_not(service):
     settings = {"ephemeral": True, "drain_timeout": 1, "local_reads": True}
-    nodes = service.three(feature_level=16, http_listen="127.0.0.1:0", **settings)
+    nodes = service.three(http_listen="127.0.0.1:0", **settings)
     http = [service.address(10), *(node.http_address for node in nodes)]
     clients = [service.shared(3, http_listen=http[0], **settings) for _ in range(2)]
     thin = service.enter_context(distkv.connect(service.address(3)))
-    for db in clients * 3:
-        assert not is_cached(http, lambda db=db: get_all(db))
-    thin.finalize_upgrade(timeout=30)
     for db in clients:
         until(lambda db=db: is_cached(http, lambda: get_all(db)))
     for _ in range(3):

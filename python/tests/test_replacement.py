@@ -12,7 +12,7 @@ def member(db, node):
 
 
 def test_a_deploy_replaces_every_member_and_the_old_ones_block_nothing(service):
-    nodes = service.three(feature_level=10)
+    nodes = service.three()
     for n in range(3, 7):
         nodes.append(service.node(n))
         until(lambda: "distkv_ready 1" in nodes[-1].metrics())
@@ -23,8 +23,7 @@ def test_a_deploy_replaces_every_member_and_the_old_ones_block_nothing(service):
     until(db.health)
     assert [it.replicas for it in db.members() if it.state == "dead"] == [0, 0, 0]
     nodes[-1].leave(timeout=60)
-    db.finalize_upgrade(timeout=30)
-    until(lambda: len(db.members()) == 3)
+    until(lambda: sum(it.state != "dead" for it in db.members()) == 3)
 
 
 def test_instances_that_join_together_and_soon_die_leave_every_quorum(service):

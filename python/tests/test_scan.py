@@ -46,7 +46,7 @@ def test_a_range_has_its_start_and_not_its_end(kv: distkv.Client, own: bytes) ->
 
 def test_a_whole_store_and_its_edges(tmp_path: Path) -> None:
     keys = [b"\0", b"a", b"\xfe\xff", b"\xfe\xff\xff", b"\xff", b"\xff\xff", b"\xff\xff\0", b"\xff\xff\xff"]
-    with distkv.open(tmp_path) as db, distkv.connect(db.status().address) as thin:
+    with distkv.open(tmp_path, partitions=8) as db, distkv.connect(db.status().address) as thin:
         assert list(db.scan()) == []
         db.put_many({key: b"" for key in keys})
         for kv in (db, thin):
@@ -86,7 +86,8 @@ def test_large_values(kv: distkv.Client, own: bytes) -> None:
 
 def test_reads_may_be_stale_or_near(kv: distkv.Client, own: bytes) -> None:
     pairs = numbered(own, 50)
-    kv.put_many(pairs)
+    # A stale read may miss a part of a transaction that has just committed.
+    kv.put_many(pairs, by_partition=True)
     for options in ({"consistency": "stale"}, {"consistency": "lease"}, {"prefer": "nearest"}):
         assert dict(kv.scan(prefix=own, **options)) == pairs  # type: ignore[call-overload]
 

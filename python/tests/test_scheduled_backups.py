@@ -1,10 +1,8 @@
 """The backups that a cluster takes by itself."""
 
-import shutil
-
 import distkv
 import pytest
-from instances import DATA, cluster_of, until
+from instances import DATA, cluster_of, together, until
 
 
 def numbers(directory):
@@ -36,57 +34,76 @@ def test_a_failed_backup_deletes_nothing_and_fails_health_until_one_succeeds(ser
         assert not first.exists()
 
 
-def warnings(db):
-    return " ".join(db.health_report().warnings)
+@pytest.fixture
+def last_backup(service):
+    """The last backup of a cluster that has ended."""
+    backups = service.root / "backups"
+    with distkv.open(service.root / "lost", ephemeral=True, backup_dir=backups) as db:
+        until(lambda: numbers(backups))
+        db.put_many(DATA)
+    last = max(backups.glob("*.backup"))
+    assert distkv.verify_backup(last).keys == len(DATA), "the last member takes a backup"
+    return last
 
 
 @pytest.mark.parametrize("on_disk", [True, False])
-def test_a_new_cluster_beside_backups_warns_until_they_are_restored(service, on_disk):
-    backups = service.root / "backups"
-    with distkv.open(service.dir(0), ephemeral=True, backup_dir=backups) as db:
-        until(lambda: numbers(backups))
-        db.put_many(DATA)
-        with db.lock("job") as lock:
-            token = lock.token
-    last = max(backups.glob("*.backup"))
-    assert distkv.verify_backup(last).keys == len(DATA), "the last member takes a backup"
-
+def test_a_new_cluster_beside_backups_is_refused_until_they_are_moved(service, last_backup, on_disk):
     def new_cluster():
-        shutil.rmtree(service.dir(0), ignore_errors=True)
-        return distkv.Node(service.dir(0) if on_disk else None, backup_dir=backups)
+        return distkv.Node(service.dir(0) if on_disk else None, backup_dir=last_backup.parent)
 
+    for _ in range(2):
+        with pytest.raises(distkv.InvalidArgumentError, match=rf"distkv restore.*move them.*{last_backup.name}"):
+            new_cluster()
+    last_backup.parent.rename(service.root / "moved")
     with new_cluster() as node, node.client() as db:
-        until(lambda: f"distkv restore BACKUP_DIR/{last.name} --online" in warnings(db))
-        assert db.health()
-        with db.lock("job") as lock:
-            assert lock.token > token
-    with new_cluster() as node, node.client() as db:
-        until(lambda: last.name in warnings(db))
-        db.restore(last)
+        db.restore(service.root / "moved" / last_backup.name)
         assert dict(db.scan()) == DATA
-        until(lambda: "restore" not in warnings(db))
 
 
-@pytest.mark.parametrize(
-    ("settings", "warning"),
-    [
-        ("backup_dir='file/backups'", "scheduled backup failed"),
-        ("backup_dir='s3://bucket/shop'", "looks like a URL"),
-        ("backup_dir='backups', backup_interval='10M'", "means months"),
-    ],
-)
-def test_a_program_without_logging_is_warned(tmp_path, monkeypatch, run, settings, warning):
+def test_a_restored_cluster_starts_beside_the_backups(service, last_backup):
+    assert service.run("restore", last_backup, "--data-dir", service.dir(0)).wait() == 0
+    with distkv.open(service.dir(0), backup_dir=last_backup.parent) as db:
+        assert dict(db.scan()) == DATA
+
+
+def test_a_damaged_backup_is_not_taken_for_none(service, last_backup):
+    last_backup.write_bytes(last_backup.read_bytes()[:20])
+    with pytest.raises(distkv.UnavailableError, match=rf"cannot tell.*{last_backup.name}"):
+        distkv.open(service.dir(0), backup_dir=last_backup.parent)
+
+
+@pytest.mark.parametrize("sharing", [1, 3])
+def test_waiting_peers_create_no_cluster_beside_backups(service, last_backup, sharing):
+    def start(n):
+        backups = last_backup.parent if n < sharing else service.root / f"backups {n}"
+        with pytest.raises(distkv.Error) as refusal:
+            service.node(n, backup_dir=backups, start_timeout=5)
+        return str(refusal.value)
+
+    assert any(last_backup.name in error for error in together(start, range(3)))
+
+
+def test_a_program_without_logging_is_warned(tmp_path, monkeypatch, run):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "file").touch()
-    done = run(f"""
+    done = run("""
         import distkv, time
-        with distkv.open("data", {settings}) as db:
+        with distkv.open("data", backup_dir="file/backups") as db:
             while (report := db.health_report()) and report.backup_age_ms is None:
                 time.sleep(0.05)
             print(report)
     """)
-    assert done.stderr.count(warning) == 1, done.stderr
-    assert warning in done.stdout or "months" in warning
+    assert done.stderr.count("scheduled backup failed") == 1, done.stderr
+    assert "scheduled backup failed" in done.stdout
+
+
+def test_a_url_or_an_ambiguous_interval_is_refused(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(distkv.InvalidArgumentError, match="backup_dir is a URL"):
+        distkv.open("data", backup_dir="s3://bucket/shop")
+    with pytest.raises(TypeError, match="'m' for minutes"):
+        distkv.open("data", backup_dir="backups", backup_interval="10M")
+    assert not list(tmp_path.iterdir())
 
 
 def test_the_survivor_of_a_lost_quorum_is_salvaged_while_it_runs(service):

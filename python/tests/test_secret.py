@@ -72,7 +72,10 @@ def accepts(address, **credentials):
 def test_only_holders_get_in(secrets):
     secret, other = secrets
     Path("secret").write_bytes(f"\ufeff{secret}\r\n".encode())
-    with distkv.Node(secret=f"{secret}\n") as node, distkv.Node(secret_file="secret", join=node.address):
+    with (
+        distkv.Node(secret=f"{secret}\n") as node,
+        distkv.Node(secret_file="secret", join=node.address, in_memory=True),
+    ):
         for credentials in {"secret": secret}, {"secret": [secret, other]}, {"secret_file": Path("secret")}:
             assert accepts(node.address, **credentials)
         assert accepts(f"distkv://{node.address}?secret_file=secret")
@@ -80,7 +83,7 @@ def test_only_holders_get_in(secrets):
             with pytest.raises(distkv.UnauthenticatedError, match=cause):
                 distkv.connect(node.address, secret=given)
         with pytest.raises(distkv.UnauthenticatedError, match="another secret"):
-            distkv.Node(secret=other, join=node.address, bootstrap=True, allow_plaintext=True)
+            distkv.Node(secret=other, join=node.address, bootstrap=True, allow_plaintext=True, in_memory=True)
     with distkv.Node() as plain, pytest.raises(distkv.UnauthenticatedError, match="does not use TLS"):
         distkv.connect(plain.address, secret=secret)
 
@@ -169,7 +172,7 @@ def test_a_command_on_a_members_directory_uses_its_secret_file(secrets, service)
 
 def test_a_command_finds_the_secret_of_the_only_instance(secrets, service):
     replace("secret", secrets[0])
-    with distkv.connect(f"distkv://./data?peers={service.address(0)}&secret_file=secret") as db:
+    with distkv.connect(f"distkv://./data?peers={service.address(0)}&ephemeral=true&secret_file=secret") as db:
         db.put("key", "value")
         until(Path("data/distkv-network.json").exists)
         assert cli("get", "key", "--endpoints=./data") == "value\n"
@@ -177,7 +180,7 @@ def test_a_command_finds_the_secret_of_the_only_instance(secrets, service):
 
 @pytest.mark.parametrize("workers", [1, 3])
 def test_a_service_with_a_secret_takes_the_node_from_a_plain_process(secrets, service, workers):
-    url = f"distkv://./data?peers={service.address(0)}&secret_file=secret"
+    url = f"distkv://./data?peers={service.address(0)}&ephemeral=true&secret_file=secret"
     replace("secret", secrets[0])
     with distkv.connect("./data") as plain:
         plain.put("key", "value")
@@ -224,7 +227,7 @@ def test_a_node_that_misses_a_step_is_named(secrets, service, caplog):
     until(db.health)
     replace("secret", new, old)
     warning = f"node {nodes[0].id} has another list of secrets"
-    until(lambda: warning in cli("health", "--json", f"--endpoints={nodes[1].address}", "--secret-file=secret"))
+    until(lambda: any(warning in it for it in db.health_report().warnings))
     replace("secret", new)
     for side in db, stale:
         until(lambda side=side: "do not accept each other's credentials" in repr(side.health()))
@@ -282,22 +285,29 @@ def instance(service, n, *flags):
 def test_an_instance_warns_of_what_it_cannot_derive(secrets, service):
     replace("secret", secrets[0])
     service.publish(range(2))
-    logs = [instance(service, n, "--secret-file=secret", "--bootstrap-expect=1") for n in range(2)]
-    for warning in "scaling to zero; set archive", "bootstrap_expect is 1, but there are 2 instances":
-        until(lambda warning=warning: all(warning in log.read_text() for log in logs))
+    logs = [instance(service, n, "--secret-file=secret", "--bootstrap-expect=1", "--ephemeral") for n in range(2)]
+    until(lambda: all("bootstrap_expect is 1, but there are 2 instances" in log.read_text() for log in logs))
+
+
+def test_peers_without_an_archive_are_refused_before_anything_is_created(secrets, service):
+    replace("secret", secrets[0])
+    with pytest.raises(distkv.InvalidArgumentError, match=r"set archive.*ephemeral=false.*ephemeral=true"):
+        distkv.connect(f"distkv://./data?peers={service.address(0)}&secret_file=secret")
+    assert not Path("data").exists()
 
 
 def test_a_member_restarts_while_its_name_does_not_resolve(secrets, service):
     flags = ["serve", f"--peers={service.name}", "--data-dir=n", "--bootstrap-expect=1", f"--secret={secrets[0]}"]
+    flags.append("--ephemeral=false")
     service.publish([])
     assert "peers has no address" in cli(*flags, "--start-timeout=1", status=1, **service.env)
     service.publish([0, 1])
     assert "set listen" in cli(*flags, status=1, **service.env)
     service.publish([0])
-    first = service.run(*flags, "--ephemeral=false")
+    first = service.run(*flags)
     assert f"listen={service.address(0)}" in first.stdout.readline()
     until(Path("n/distkv-network.json").exists)
     first.kill()
     first.wait()
     service.publish([])
-    assert f"listen={service.address(0)}" in service.run(*flags, "--ephemeral=false").stdout.readline()
+    assert f"listen={service.address(0)}" in service.run(*flags).stdout.readline()

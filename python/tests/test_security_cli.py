@@ -153,7 +153,8 @@ def test_users_roles_and_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
     with serve("--tls-dir node --log-format json") as ready:
         monkeypatch.setenv("DISTKV_ENDPOINTS", ready["listen"])
         monkeypatch.setenv("DISTKV_TLS_DIR", "root")
-        cli("role add app", DISTKV_TOKEN="")
+        assert "DISTKV_TOKEN" in refused("role add app", DISTKV_TOKEN="")
+        cli("role add app")
         cli("role grant app readwrite app/")
         cli("role grant app read \x1b[2J")
         assert r'"\u{1b}[2J"' in cli("role list")
@@ -173,7 +174,9 @@ def test_users_roles_and_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
         cli("user revoke ada app")
         assert "PermissionDenied" in refused("get app/k", DISTKV_TOKEN=token)
         cli("user grant ada app")
-        assert cli("get app/k --tls-ca ca/ca.crt --token-file token", DISTKV_TLS_DIR="", DISTKV_TOKEN=token_id) == "v"
+        with monkeypatch.context() as patch:
+            patch.delenv("DISTKV_TLS_DIR")
+            assert cli("get app/k --tls-ca ca/ca.crt --token-file token", DISTKV_TOKEN=token_id) == "v"
         cli(f"token revoke {token_id}")
         assert "Unauthenticated" in refused(f"get app/k --token {token}")
         cli("user remove ada")
@@ -190,7 +193,8 @@ def test_users_roles_and_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
 )
 def test_flags_override_the_environment_which_overrides_the_file(flag: str, variable: str, zone: str) -> None:
     Path("node.toml").write_text('zone = "file"\nhttp_listen = "127.0.0.1:0"\n')
-    with serve(flag, DISTKV_ZONE=variable, DISTKV_CONFIG="node.toml", DISTKV_DATA_DIR="unused") as ready:
+    variables = {"DISTKV_ZONE": variable} if variable else {}
+    with serve(flag, DISTKV_CONFIG="node.toml", DISTKV_DATA_DIR="unused", **variables) as ready:
         assert list(ready)[-1] == "http"
         assert zone in cli(f"members --endpoints {ready['listen']}").split()
     assert not Path("unused").exists()

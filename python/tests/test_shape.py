@@ -134,9 +134,3 @@ def test_the_stubs_have_the_docstrings() -> None:
         words = (ast.get_docstring(node) or "").split()
         # That of `Node` gets its list of settings at import.
         assert words and real.__doc__.split()[: len(words)] == words, node.name
-
-
-@pytest.mark.parametrize("name", ["_access.Grant", "_backup.BackupInfo", "_ring.Plan", "_scaling.Scaling", "_status.Status"])
-def test_records_in_released_pickles_are_found(name: str) -> None:
-    module, record = name.split(".")
-    assert pickle.loads(f"cdistkv.{module}\n{record}\n.".encode()) is getattr(distkv, record)

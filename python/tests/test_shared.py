@@ -330,3 +330,15 @@ def test_the_host_calls_its_node_without_a_connection(tmp_path):
         assert [second.increment("n"), received()] == [2, 1]
         first.close()
         assert second.increment("n", timeout=TIMEOUT) == 3
+
+
+def test_a_process_with_more_settings_takes_over_and_one_with_others_is_refused(tmp_path):
+    with distkv.open(tmp_path, shared=True) as plain, distkv.open(tmp_path, shared=True, zone="east"):
+
+        def zone():
+            with suppress(distkv.UnavailableError, distkv.TimeoutError):
+                return plain.members()[0].zone
+
+        wait_for("the zone", lambda: zone() == "east")
+        with pytest.raises(distkv.InvalidArgumentError, match="setting=`zone`"):
+            distkv.open(tmp_path, shared=True, zone="west")

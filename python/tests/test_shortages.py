@@ -27,7 +27,7 @@ if os.getuid() == 0:
 # Each line of its input names a resource and its new soft limit.
 INSTANCE = """
 root, name, *join = sys.argv[1:]
-with distkv.Node(f"{root}/{name}", join=join, tls_dir=f"{root}/node", memory_limit="16MiB") as node:
+with distkv.Node(f"{root}/{name}", join=join, partitions=8, tls_dir=f"{root}/node", memory_limit="16MiB") as node:
     print(node.address, flush=True)
     for line in sys.stdin:
         kind, soft = map(int, line.split())
@@ -100,7 +100,7 @@ def test_a_tls_cluster_under_load_recovers_from_each_shortage(root):
         def works():
             for each in addresses:
                 with distkv.connect(each, tls_dir=root / "root", timeout=2) as new:
-                    new.put_many({f"probe {n}": "value" for n in range(32)})
+                    new.put_many({f"probe {n}": "value" for n in range(32)}, by_partition=True)
             return db.health()
 
         until(works)

@@ -174,7 +174,7 @@ signal.signal(SIGTERM, end); own = action()
 with distkv.Node():
     assert action() == own
 for _ in range(2):
-    with distkv.Node(ephemeral=True):
+    with distkv.Node(ephemeral=True, in_memory=True):
         ready()
     while action() != own:
         time.sleep(0.01)

@@ -37,7 +37,7 @@ def counted_during(call: Callable[[], object]) -> tuple[int, float]:
 def test_others_run_while_a_node_starts() -> None:
     def call() -> None:
         with pytest.raises(distkv.UnavailableError):
-            distkv.Node(join=["127.0.0.1:1"], start_timeout=1)
+            distkv.Node(join=["127.0.0.1:1"], start_timeout=1, in_memory=True)
 
     counted, took = counted_during(call)
     assert took > 0.8

@@ -55,9 +55,8 @@ def test_endless_conflicts_end_at_the_timeout(db: distkv.Client, own: bytes) -> 
         db.increment(own)
         tx.put(own + b"lost", "")
 
-    # The deadline can also pass during a read or a commit.
-    with pytest.raises((distkv.ConflictError, distkv.TimeoutError, distkv.UnavailableError)):
-        db.transact(function, timeout=0.3)
+    with pytest.raises(distkv.ConflictError):
+        db.transact(function, timeout=1.5)
     assert own + b"lost" not in db
 
 
@@ -124,6 +123,33 @@ def test_deferred_code_is_a_type_error_in_asyncio(db: distkv.Client, function: C
     with pytest.raises(TypeError, match=r"nothing was committed|must be callable"):
         asyncio.run(aio.Client(db).transact(function))
     assert "deferred" not in db
+
+
+@pytest.mark.parametrize("method", ["get", "increment"])
+@pytest.mark.parametrize("start", [lambda call: call, asyncio.ensure_future], ids=["bare", "in a task"])
+def test_a_call_that_is_not_awaited_prevents_the_commit(
+    db: distkv.Client, own: bytes, method: str, start: Callable[[Any], Any]
+) -> None:
+    calls = []
+
+    async def function(tx: aio.Transaction) -> None:
+        tx.put(own, "placed")
+        calls.append(start(getattr(tx, method)(own + b"/stock")))
+
+    async def main() -> bool:
+        try:
+            await aio.Client(db).transact(function)
+        except TypeError as error:
+            assert f"`{method}`" in str(error)
+            return False
+        finally:
+            await asyncio.gather(*calls, return_exceptions=True)
+        return True
+
+    # A task may end in time, and then all writes are committed.
+    committed = asyncio.run(main())
+    assert not committed or start is asyncio.ensure_future
+    assert (own in db, own + b"/stock" in db) == (committed, committed and method == "increment")
 
 
 def test_asyncio_accepts_a_plain_function(db: distkv.Client, own: bytes) -> None:
@@ -236,6 +262,18 @@ def test_an_ignored_error_of_a_write_commits_nothing(kv: distkv.Client, own: byt
         tx.put(own, "half")
         with pytest.raises((TypeError, ValueError)):
             tx.put(own + b"other", value)
+
+    with pytest.raises(distkv.InvalidArgumentError, match="refused"):
+        kv.transact(function)
+    assert kv.get(own) is None
+
+
+@pytest.mark.parametrize("arguments", [{"by": None}, {"by": 1.5}, {"by": 2**70}, {"keep_ttl": "yes"}])
+def test_an_ignored_error_of_an_increment_commits_nothing(kv, own, arguments):
+    def function(tx):
+        tx.put(own, "half")
+        with pytest.raises((TypeError, OverflowError)):
+            tx.increment(own + b"other", **arguments)
 
     with pytest.raises(distkv.InvalidArgumentError, match="refused"):
         kv.transact(function)

@@ -105,10 +105,10 @@ def test_the_time_is_up_at_some_point(db: distkv.Client) -> None:
         return b"never"
 
     began = time.monotonic()
-    with pytest.raises((distkv.ConflictError, distkv.TimeoutError, distkv.UnavailableError)):
-        db.update("slow", change, timeout=0.5)
-    # It ends when another pause, of up to 0.2 s, would take too long.
-    assert 0.25 < time.monotonic() - began < 4
+    with pytest.raises(distkv.ConflictError):
+        db.update("slow", change, timeout=1.5)
+    # It ends when another pause, of up to 0.2 s, would reach into the last third of the timeout.
+    assert 0.75 < time.monotonic() - began < 5
     assert db.get("slow") == b"first"
 
 

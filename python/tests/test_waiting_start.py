@@ -1,6 +1,7 @@
 """Starts that wait for DNS or for other nodes, in programs that set up no logging."""
 
 import os
+import signal
 import subprocess
 import sys
 
@@ -9,7 +10,12 @@ from instances import Instances, cluster_of, until
 
 
 def start(service: Instances, n: int, **settings: object) -> "subprocess.Popen[str]":
-    program = f"import distkv; distkv.open({str(service.dir(n))!r}, **{service.settings(n) | settings!r}).close()"
+    # A shell's background job inherits an ignored SIGINT, and Python then installs no handler.
+    program = f"""
+import signal, distkv
+signal.signal(signal.SIGINT, signal.default_int_handler)
+distkv.open({str(service.dir(n))!r}, **{service.settings(n) | settings!r}).close()
+"""
     process = subprocess.Popen([sys.executable, "-c", program], stderr=subprocess.PIPE, text=True, env=service.env)
     service.enter_context(process)
     service.callback(process.kill)
@@ -44,6 +50,22 @@ def test_workers_name_the_crashed_instances_that_block_a_bootstrap(service: Inst
     assert str(service.dir(0)) in warning(worker, "shared store")
     service.publish([0])
     assert (host.wait(), worker.wait()) == (0, 0)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_signal_ends_a_start_without_a_time_limit(service: Instances, shared: bool, number: int) -> None:
+    peers = [service.address(n) for n in range(3)]
+    settings = {"shared": shared, "join": [], "peers": peers, "ephemeral": True, "allow_plaintext": True}
+    settings["http_listen"] = f"{service.ip(0)}:0"
+    host = start(service, 0, **settings)
+    warning(host, "other nodes")
+    workers = [start(service, 0, **settings)] if shared else []
+    for worker in workers:
+        warning(worker, "shared store")
+    for process in [*workers, host]:
+        process.send_signal(number)
+        assert process.wait(60) == -number
 
 
 def test_a_restart_without_a_quorum_names_the_missing_members(service: Instances) -> None:

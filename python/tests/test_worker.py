@@ -290,6 +290,6 @@ def test_a_handler_that_completes_after_its_time_limit_runs_once(work, queue, st
         stop.set()
 
     queue.put("")
-    queue.claim().retry()
+    queue.claim().retry(0)
     work(overrun, time_limit=0.05, stop=stop)
     assert queue.stats() == EMPTY

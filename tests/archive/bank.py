@@ -35,7 +35,7 @@ def transfer(db: distkv.Client, key: str) -> None:
 
 def send_receipt(db: distkv.Client) -> str | None:
     """Finishes a job together with its effect."""
-    job = db.queue("receipts").claim(0.05, ttl=2, max_attempts=1000)
+    job = db.queue("receipts").claim(0.05, ttl=2, max_attempts=1000, backoff=0)
     if job is None:
         return None
     key = f"receipt/{job.value.decode()}"

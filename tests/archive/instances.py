@@ -38,7 +38,10 @@ def until(condition: Callable[[], T], seconds: float = 120) -> T:
 
 
 class Service(ExitStack):
-    """`size` instances that list each other. They run `bank.py`, or `distkv serve`."""
+    """`size` instances that list each other. They run `bank.py`, or `distkv serve`.
+
+    Unless they are given an `archive`, they get a new one.
+    """
 
     def __init__(self, root: Path, *, size: int = 3, archive: str | None = None, serve: bool = False) -> None:
         super().__init__()
@@ -55,6 +58,28 @@ class Service(ExitStack):
         with socket.create_server((self.ip(0), 0)) as one, socket.create_server((self.ip(0), 0)) as other:
             self.port, self.http_port = one.getsockname()[1], other.getsockname()[1]
         self.join = [f"{self.ip(n)}:{self.port}" for n in range(size)]
+        if archive is None:
+            self.create_archive()
+
+    def cli(self, *arguments: object) -> subprocess.CompletedProcess[str]:
+        """Runs a command with the instances' environment."""
+        command = [str(PROGRAM), *map(str, arguments)]
+        return subprocess.run(command, capture_output=True, text=True, timeout=120, env=self.environment, check=False)
+
+    def succeed(self, *arguments: object) -> subprocess.CompletedProcess[str]:
+        """Runs a command that must not fail."""
+        done = self.cli(*arguments)
+        if done.returncode:
+            raise ChildProcessError(done.stderr)
+        return done
+
+    def create_archive(self) -> subprocess.CompletedProcess[str]:
+        """Runs `distkv archive create`."""
+        return self.succeed("archive", "create", self.archive, "--cluster-name=shop")
+
+    def archived_keys(self) -> int:
+        """Verifies the archive's latest state, and counts its keys."""
+        return int(json.loads(self.succeed("verify", self.archive, "--json").stdout)["keys"])
 
     def ip(self, n: int) -> str:
         """The address of an instance."""

@@ -1,12 +1,37 @@
-"""A proxy in front of the S3 server, which counts requests and causes outages and lost replies."""
+"""A proxy in front of the S3 server, which counts requests and causes outages, lost replies and refusals."""
 
 import os
 import ssl
 import threading
 from collections import Counter
+from collections.abc import Callable
+from email.message import Message
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
 from urllib.parse import urlsplit
+
+
+class Request(NamedTuple):
+    """What a client has sent. The path includes the query."""
+
+    method: str
+    path: str
+    headers: Message
+    body: bytes
+
+
+class Reply(NamedTuple):
+    """An answer in the server's place."""
+
+    status: int
+    headers: dict[str, str]
+    body: bytes = b""
+
+
+def refusal(status: int, code: str) -> Reply:
+    """An error as S3 reports it."""
+    return Reply(status, {}, f"<Error><Code>{code}</Code></Error>".encode())
 
 
 class Proxy(ThreadingHTTPServer):
@@ -24,6 +49,8 @@ class Proxy(ThreadingHTTPServer):
         # The reply to every so many successful writes is dropped; 0 for none.
         self.loses_every = 0
         self.lost = 0
+        # Sees each request first. It may delay it, or answer it.
+        self.intercept: Callable[[Request], Reply | None] = lambda _: None
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def server_close(self) -> None:
@@ -50,6 +77,9 @@ class Forwarder(BaseHTTPRequestHandler):
             return
         proxy.requests["LIST" if "list-type=" in self.path else self.command] += 1
         proxy.uploaded += len(body)
+        if answer := proxy.intercept(Request(self.command, self.path, self.headers, body)):
+            self.answer(answer)
+            return
         upstream = HTTPConnection(proxy.upstream, timeout=30)
         try:
             upstream.request(self.command, self.path, body, dict(self.headers))
@@ -61,14 +91,19 @@ class Forwarder(BaseHTTPRequestHandler):
             proxy.lost += 1
             self.close_connection = True
             return
-        self.send_response_only(response.status)
-        for name, value in response.getheaders():
+        self.answer(Reply(response.status, dict(response.getheaders()), reply))
+
+    def answer(self, reply: Reply) -> None:
+        """Sends a reply in one piece."""
+        self.send_response_only(reply.status)
+        for name, value in reply.headers.items():
             if name.lower() != "transfer-encoding" and (name.lower() != "content-length" or self.command == "HEAD"):
                 self.send_header(name, value)
         if self.command != "HEAD":
-            self.send_header("Content-Length", str(len(reply)))
+            self.send_header("Content-Length", str(len(reply.body)))
         self.end_headers()
-        self.wfile.write(reply)
+        if self.command != "HEAD":
+            self.wfile.write(reply.body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
 

@@ -5,6 +5,7 @@ import random
 import signal
 import ssl
 import subprocess
+import sys
 import time
 
 import distkv
@@ -180,6 +181,23 @@ def test_an_old_cluster_that_wakes_up_stops_and_keeps_its_files(service):
         assert new.stop() == [0, 0, 0]
         new.start()
         check(new)
+
+
+def test_a_shared_store_that_was_superseded_gives_the_cause(tmp_path):
+    with Service(tmp_path, size=1) as service:
+        settings = {"ephemeral": True, "cluster_name": "shop", "archive": service.archive}
+        program = f"import distkv; db = distkv.open('old', shared=True, **{settings}); db.put('a', 'b'); input()"
+        old = subprocess.Popen([sys.executable, "-c", program], cwd=tmp_path, stdin=subprocess.PIPE)
+        service.enter_context(old)
+        service.callback(old.kill)
+        until(lambda: '"keys":1' in service.cli("verify", service.archive, "--json").stdout.replace(" ", ""))
+        with distkv.connect(tmp_path / "old", timeout=2) as client:
+            old.send_signal(signal.SIGSTOP)
+            with distkv.open(tmp_path / "new", **settings):
+                old.send_signal(signal.SIGCONT)
+                until(lambda: "taken over the archive" in cli("health", "--endpoints", tmp_path / "old").stderr)
+                with pytest.raises(distkv.UnavailableError, match="taken over the archive"):
+                    client.get("a")
 
 
 def test_a_copy_of_a_running_service_does_not_take_over(service):

@@ -1,6 +1,6 @@
 # Benchmarks, included by the top Makefile. They report a missed target, and fail only on a wrong result or a regression.
 
-BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet --locked -p bench --bin
+BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet $(MANIFEST) -p bench --bin
 
 # Data directories are under dist/, because /tmp may be a tmpfs, where fsync does nothing.
 ON_DISK := mkdir -p dist/data dist/bench; export TMPDIR="$$PWD/dist/data";

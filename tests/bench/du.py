@@ -47,7 +47,8 @@ def main() -> None:
             times = []
             for _ in range(3):
                 began = time.monotonic()
-                command = [*program, "du", prefix, "--json", "--timeout=60", f"--endpoints={node.address}"]
+                command = [*program, "du", prefix, "--allow-all", "--json", "--timeout=60"]
+                command.append(f"--endpoints={node.address}")
                 report = json.loads(subprocess.check_output(command))
                 times.append(time.monotonic() - began)
             slowest = max(slowest, *times)

@@ -89,8 +89,8 @@ def workloads_table(step: Record) -> str:
         ratios = [ratio(one["per_second"], etcd["per_second"]) if one else "" for one in (auto, ours)]
         p99 = " / ".join(number(one["p99_ms"]) if one else "-" for one in (auto, ours, etcd))
         rows.append([title, calls, f"{number(etcd['per_second'])}/s", *ratios, p99])
-    header = ["Workload", "Clients x calls in flight", "etcd", "Ratio, `auto`", "Ratio, default"]
-    return table([*header, "p99 ms: `auto` / default / etcd"], rows)
+    header = ["Workload", "Clients x calls in flight", "etcd", "Ratio, `auto`", "Ratio, 8 partitions"]
+    return table([*header, "p99 ms: `auto` / 8 partitions / etcd"], rows)
 
 
 def sustained_table(step: Record, kills: Record) -> str:

@@ -12,6 +12,8 @@ import re
 import secrets
 import signal
 import statistics
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -207,6 +209,8 @@ def main() -> None:
             "secret": secrets.token_hex(),
             "archive": f"{root}/archive",
         }
+        create = ["archive", "create", f"{root}/archive", "--cluster-name=shop"]
+        subprocess.run([sys.executable, "-m", "distkv", *create], check=True, stdout=subprocess.DEVNULL)
         workers: list[Remote] = []
         # The first worker of each instance hosts its node.
         for _ in range(WORKERS):

@@ -4,6 +4,7 @@ import re
 import sys
 from pathlib import Path
 
+from builds import FIXTURES, RELEASE
 from processes import run
 
 # The options of each command, such as "distkv user add".
@@ -34,8 +35,8 @@ def interface(binary: Path, *command: str) -> Interface:
     return found
 
 
-def recorded_interface(commit: str) -> Interface:
-    lines = (Path(__file__).parent / f"fixtures/cli-{commit}.txt").read_text().splitlines()
+def recorded_interface() -> Interface:
+    lines = (FIXTURES / f"cli-{RELEASE}.txt").read_text().splitlines()
     return {command: set(flags.split(", ")) for command, flags in (line.split(": ", 1) for line in lines)}
 
 

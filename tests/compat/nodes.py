@@ -1,5 +1,6 @@
 """Clusters of `distkv serve` processes of any version."""
 
+import base64
 import json
 import random
 import signal
@@ -8,6 +9,22 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from processes import TIMEOUT, run, spawn, wait_until
+
+# The `format` in identity.json: of a cluster that the previous release can still open, and of one that it cannot.
+ROLLING_FORMAT, FULL_STOP_FORMAT = 19, 20
+
+# A key, its value and its revision.
+Row = tuple[bytes, bytes, int]
+
+
+def parse_rows(text: str) -> list[Row]:
+    """Parses the output of `distkv scan --json`."""
+
+    def field(row: dict[str, str], name: str) -> bytes:
+        return row[name].encode() if name in row else base64.b64decode(row[f"{name}_base64"])
+
+    rows = (json.loads(line) for line in text.split("\n") if line)
+    return [(field(row, "key"), field(row, "value"), row["revision"]) for row in rows]
 
 
 def free_address() -> str:
@@ -36,6 +53,11 @@ class Node:
         self.address = free_address()
         self.log = directory.with_suffix(".log")
         self.cleanup = cleanup
+        self.client_flags: list[str] = []
+
+    @property
+    def format(self) -> int:
+        return json.loads((self.directory / "identity.json").read_text())["format"]
 
     def serve(self, binary: Path, *flags: str) -> None:
         """Starts the process with exactly these flags."""
@@ -53,13 +75,35 @@ class Node:
 
         wait_until(ready, f"the ready line in {self.log}")
 
+    def wait_failed(self) -> str:
+        """Waits for a start to fail, and returns its output."""
+        wait_until(lambda: self.process.poll() is not None or "ready node=" in self.log.read_text(), "the start to end")
+        output = self.log.read_text()
+        assert "ready node=" not in output
+        assert self.process.returncode > 0, output
+        return output
+
+    def wait_upgraded(self, expected_format: int) -> None:
+        """Waits until the cluster has the feature level of a directory format, and checks that the directory has it."""
+        level = expected_format - 1
+        wait_until(lambda: json.loads(self.cli("upgrade", "status", "--json"))["level"] == level, f"level {level}")
+        assert self.format == expected_format
+
+    def cli(self, *arguments: object) -> str:
+        """Runs a client command of the node's own version against it."""
+        return run(self.binary, *arguments, "--endpoints", self.address, "--timeout=60", *self.client_flags)
+
+    def rows(self) -> list[Row]:
+        """Scans all keys, preferring this node's replicas."""
+        return parse_rows(self.cli("scan", "--json", "--prefer=nearest"))
+
     def stop(self, signum: signal.Signals = signal.SIGTERM) -> None:
         self.process.send_signal(signum)
         assert self.process.wait(TIMEOUT) == (0 if signum == signal.SIGTERM else -signum), self.log.read_text()
 
     def is_settled(self) -> bool:
         """Whether the node holds an up-to-date voting replica of every partition."""
-        status = json.loads(run(self.binary, "status", "--json", "--endpoints", self.address, "--timeout=60"))
+        status = json.loads(self.cli("status", "--json"))
         pending = ("leaderless", "lagging", "moves", "under_replicated", "joint", "learners", "damaged")
         return status["replicas"] == status["partitions"] and not any(status[key] for key in pending)
 
@@ -73,10 +117,11 @@ class Cluster(ExitStack):
         self.nodes = [Node(directory / f"n{index}", self) for index in range(size)]
         self.endpoints = ",".join(node.address for node in self.nodes)
 
-    def bootstrap(self, binary: Path) -> None:
+    def bootstrap(self, binary: Path, *flags: str) -> None:
+        """Creates a cluster. The flags are for its first node."""
         first = self.nodes[0]
         for node in self.nodes:
-            node.start(binary, "--partitions=4" if node is first else f"--join={first.address}")
+            node.start(binary, *(["--partitions=4", *flags] if node is first else [f"--join={first.address}"]))
             node.wait_ready()
         self.wait_settled()
 

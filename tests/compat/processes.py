@@ -56,8 +56,8 @@ def wait_until(condition: Callable[[], object], description: str) -> None:
         time.sleep(0.05)
 
 
-def require(*programs: str) -> None:
-    """Skips the test unless the programs are installed."""
+def require(*programs: str, name: str = "") -> None:
+    """Skips the test unless the programs are installed. `name` stands for all of them in `scripts/skip.sh`."""
     for program in programs:
         if shutil.which(program) is None:
-            pytest.skip(f"{program}: not installed")
+            pytest.skip(f"{name}: needs {program}" if name else f"{program}: not installed")

@@ -1,216 +1,192 @@
-"""The new Python adapters read and update what those of a release stored.
-
-The adapters choose keys and encodings in pure Python, so the old ones run on the new extension module, without a build.
-"""
+"""The Python adapters read and update what those of every release stored."""
 
 import operator
-import sys
+import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from datetime import date
-from importlib import import_module
-from types import ModuleType
+from pathlib import Path
 from typing import Annotated, TypedDict
 
 import distkv
 import flask
 import flask_caching
 import limits
-import ormsgpack
 import pytest
-from builds import Release, since
+from builds import unpack
 from celery import Celery
 from celery.app.task import Context
 from celery_apps import celery_app, take_task
+from distkv.contrib import cachelib, django
+from distkv.contrib.langgraph import DistkvSaver
+from distkv.contrib.limits import Storage
 from django.conf import settings
 from django.test import override_settings
-from kombu import Exchange, Queue
+from kombu import Exchange
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 
-NEW = "distkv"
+RELEASES = ["0ac056ba", "9a82615f", "076a40ae"]
 # Slashes and percent signs are escaped, and keys of more than 1,024 bytes are hashed.
 PREFIX = "shop/100%"
 VALUES = {"cart/1%2F": {"items": [1, 2]}, "ü": date(2020, 2, 29), "k" * 1024: b"\0\xff", "k" * 1025: "long", "n": 41}
+YEAR = 365 * 24 * 3600
 
-with_celery = pytest.mark.parametrize("release", since("9a82615f"), indirect=True)
+Restore = Callable[[str], distkv.Client]
 
-
-@pytest.fixture(scope="module", params=since("0ac056ba"))
-def release(request: pytest.FixtureRequest) -> Release:
-    return Release(request.param)
+with_celery = pytest.mark.parametrize("restore", RELEASES[1:], indirect=True)
 
 
-@pytest.fixture
-def old(release: Release) -> str:
-    """The name of a package that has the release's Python modules."""
-    name = f"distkv_{release.commit}"
-    if name not in sys.modules:
-        sys.modules[name] = ModuleType(name)
-        sys.modules[name].__path__ = [str(release.source / "python/distkv")]
-        # The extension module raises the new package's errors.
-        for module in ("_native", "_errors"):
-            sys.modules[f"{name}.{module}"] = import_module(f"distkv.{module}")
-    return name
+def crc32c(data: bytes, crc: int = 0) -> int:
+    crc ^= 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return crc ^ 0xFFFFFFFF
 
 
-@pytest.fixture
-def client() -> Iterator[distkv.Client]:
-    with distkv.Node(partitions=2) as node, node.client() as client:
-        yield client
+def redate(backup: Path) -> None:
+    """Gives a backup the current date. A restore counts its age, and the fixtures have TTLs as short as a day."""
+    distkv.verify_backup(backup)
+    now = b'"created_ms":%d' % (time.time_ns() // 1_000_000)
+    # The date keeps its length. docs/format.md describes the frames and their checksums.
+    data, count = re.subn(rb'"created_ms":\d{13}', now, backup.read_bytes(), count=1)
+    assert count == 1
+    output, frames = data[:16], data[16:]
+    crc = crc32c(output)
+    while frames:
+        end = 5 + int.from_bytes(frames[1:5], "little")
+        crc = crc32c(frames[:end], crc)
+        output += frames[:end] + crc.to_bytes(4, "little")
+        frames = frames[end + 4 :]
+    backup.write_bytes(output)
 
 
-def adapters(old: str, name: str) -> list[ModuleType]:
-    """The old and the new module of an adapter."""
-    return [import_module(f"{package}.contrib.{name}") for package in (old, NEW)]
+@pytest.fixture(params=RELEASES)
+def restore(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Restore]:
+    """Opens the store that one of a release's adapters has filled."""
+    unpack(f"adapters-{request.param}", tmp_path)
+    with ExitStack() as cleanup:
+
+        def open_store(name: str) -> distkv.Client:
+            redate(tmp_path / f"{name}.backup")
+            distkv.restore(tmp_path / f"{name}.backup", tmp_path / name)
+            return cleanup.enter_context(distkv.open(tmp_path / name, disk_reserve=0))
+
+        yield open_store
 
 
 @pytest.mark.filterwarnings("ignore::django.core.cache.CacheKeyWarning")
-@pytest.mark.parametrize("params", [{}, {"KEY_PREFIX": PREFIX, "VERSION": 2}], ids=["default", "prefix"])
-def test_django_cache(old: str, client: distkv.Client, params: dict[str, object]) -> None:
-    writer, reader = (module.Cache(client, params) for module in adapters(old, "django"))
-    writer.set_many(VALUES)
-    assert reader.get_many(VALUES) == VALUES
-    assert reader.incr("n") == 42
-    reader.clear()
+def test_django_cache(restore: Restore) -> None:
+    client = restore("django")
+    for params in ({"KEY_PREFIX": PREFIX, "VERSION": 2}, {}):
+        cache = django.Cache(client, params)
+        assert cache.get_many(VALUES) == VALUES
+        assert cache.incr("n") == 42
+        cache.clear()
     assert client.count() == 0
 
 
-def test_django_session(old: str, client: distkv.Client) -> None:
-    def using(module: ModuleType) -> override_settings:
-        return override_settings(CACHES={"default": {"BACKEND": f"{module.__name__}.Cache", "LOCATION": client}})
-
+def test_django_session(restore: Restore, tmp_path: Path) -> None:
     if not settings.configured:
         settings.configure()
-    writer, reader = adapters(old, "django")
-    with using(writer):
-        session = writer.SessionStore()
-        session["user"] = "ada"
-        session.save()
-    with using(reader):
-        assert reader.SessionStore(session.session_key)["user"] == "ada"
+    with override_settings(
+        CACHES={"default": {"BACKEND": "distkv.contrib.django.Cache", "LOCATION": restore("session")}}
+    ):
+        assert django.SessionStore((tmp_path / "session-key").read_text())["user"] == "ada"
 
 
-@pytest.mark.parametrize("options", [{}, {"key_prefix": PREFIX}], ids=["default", "prefix"])
-def test_cachelib(old: str, client: distkv.Client, options: dict[str, str]) -> None:
-    writer, reader = (module.Cache(client, **options) for module in adapters(old, "cachelib"))
-    writer.set_many(VALUES)
-    writer.inc("hits", 5)
-    assert reader.get_dict(*VALUES) == VALUES
-    assert (reader.inc("n"), reader.inc("hits")) == (42, 6)
-    reader.clear()
+def test_cachelib(restore: Restore) -> None:
+    client = restore("cachelib")
+    for options in ({"key_prefix": PREFIX}, {}):
+        cache = cachelib.Cache(client, **options)
+        assert cache.get_dict(*VALUES) == VALUES
+        assert (cache.inc("n"), cache.inc("hits")) == (42, 6)
+        cache.clear()
     assert client.count() == 0
 
 
-@pytest.mark.parametrize("options", [{}, {"CACHE_KEY_PREFIX": PREFIX}], ids=["default", "prefix"])
-def test_flask_caching(old: str, client: distkv.Client, options: dict[str, str]) -> None:
-    def cache(module: ModuleType) -> flask_caching.Cache:
-        config = {"CACHE_TYPE": f"{module.__name__}.Cache", "CACHE_DISTKV_LOCATION": client, **options}
-        return flask_caching.Cache(flask.Flask(__name__), config=config)
-
-    writer, reader = map(cache, adapters(old, "flask_caching"))
-    writer.set_many(VALUES)
-    assert reader.get_dict(*VALUES) == VALUES
+def test_flask_caching(restore: Restore) -> None:
+    config = {"CACHE_TYPE": "distkv.contrib.flask_caching.Cache", "CACHE_DISTKV_LOCATION": restore("flask")}
+    for options in ({"CACHE_KEY_PREFIX": PREFIX}, {}):
+        assert flask_caching.Cache(flask.Flask(__name__), config=config | options).get_dict(*VALUES) == VALUES
 
 
-@pytest.mark.parametrize("strategy", ["fixed-window", "moving-window", "sliding-window-counter"])
-def test_limits(old: str, client: distkv.Client, strategy: str) -> None:
-    limiter, limit = limits.strategies.STRATEGIES[strategy], limits.parse("5/hour")
-    writer, reader = (limiter(module.Storage(client)) for module in adapters(old, "limits"))
-    assert writer.hit(limit, "ada")
-    assert writer.hit(limit, "ada", cost=3)
-    stats = reader.get_window_stats(limit, "ada")
-    assert stats.remaining == 1
-    assert stats.reset_time == pytest.approx(time.time() + 3600, abs=600)
-    assert [reader.hit(limit, "ada") for _ in range(2)] == [True, False]
+def test_limits(restore: Restore) -> None:
+    storage, limit = Storage(restore("limits")), limits.parse("5 per 40 years")
+    for strategy in ("fixed-window", "moving-window", "sliding-window-counter"):
+        limiter = limits.strategies.STRATEGIES[strategy](storage)
+        stats = limiter.get_window_stats(limit, "ada")
+        assert stats.remaining == 1, strategy
+        assert stats.reset_time > time.time() + YEAR, strategy
+        assert [limiter.hit(limit, "ada") for _ in range(2)] == [True, False], strategy
 
 
 class State(TypedDict):
     steps: Annotated[list[str], operator.add]
 
 
-def test_langgraph_resumes_an_interrupted_run(old: str, client: distkv.Client) -> None:
+def test_langgraph_resumes_an_interrupted_run(restore: Restore) -> None:
     graph = StateGraph(State)
     graph.add_node("draft", lambda state: {"steps": ["drafted"]})
     graph.add_node("review", lambda state: {"steps": [interrupt("approve?")]})
     graph.add_edge(START, "draft")
     graph.add_edge("draft", "review")
-    writer, reader = (module.DistkvSaver(client) for module in adapters(old, "langgraph"))
-    config = {"configurable": {"thread_id": "order/100%"}}
-    graph.compile(writer).invoke({"steps": ["asked"]}, config)
-    history = list(writer.list(config))
-    assert history[0].pending_writes
-    assert list(reader.list(config)) == history
-    resumed = graph.compile(reader).invoke(Command(resume="approved"), config)
+    saver, config = DistkvSaver(restore("langgraph")), {"configurable": {"thread_id": "order/100%"}}
+    history = list(saver.list(config))
+    assert [it.checkpoint["channel_values"].get("steps") for it in history] == [["asked", "drafted"], ["asked"], None]
+    assert [value[0].value for _, _, value in history[0].pending_writes] == ["approve?"]
+    resumed = graph.compile(saver).invoke(Command(resume="approved"), config)
     assert resumed == {"steps": ["asked", "drafted", "approved"]}
 
 
-def test_langgraph_with_a_large_channel(old: str, client: distkv.Client) -> None:
+def test_langgraph_with_a_large_channel(restore: Restore) -> None:
     graph = StateGraph(State).add_node("step", lambda state: {}).add_edge(START, "step")
-    older, newer = (module.DistkvSaver for module in adapters(old, "langgraph"))
-    config, step = {"configurable": {"thread_id": "t"}}, "x" * 100_000
-    savers = [older(client), newer(client, share_channels=False), older(client), newer(client), newer(client)]
-    for count, saver in enumerate(savers, 1):
-        assert graph.compile(saver).invoke({"steps": [step]}, config) == {"steps": [step] * count}
-    if old.endswith("0ac056ba"):
-        with pytest.raises(ormsgpack.MsgpackDecodeError):
-            older(client).get_tuple(config)
-    else:
-        assert older(client).get_tuple(config) == newer(client).get_tuple(config)
+    compiled, step = graph.compile(DistkvSaver(restore("langgraph"))), "x" * 100_000
+    for count in (3, 4):
+        assert compiled.invoke({"steps": [step]}, {"configurable": {"thread_id": "large"}}) == {"steps": [step] * count}
 
 
-@pytest.fixture(params=[{}, {"key_prefix": f"{PREFIX}:eu"}], ids=["default", "prefix"])
-def apps(old: str, client: distkv.Client, request: pytest.FixtureRequest) -> Iterator[list[tuple[Celery, Celery]]]:
-    """A writer and a reader in both orders, because both versions run during a deploy."""
-    address = client.status().address
-    with celery_app(old, address, **request.param) as older, celery_app(NEW, address, **request.param) as newer:
-        yield [(older, newer), (newer, older)]
+@pytest.fixture
+def apps(restore: Restore) -> Iterator[list[Celery]]:
+    """Applications without and with a key prefix."""
+    address = restore("celery").status().address
+    with celery_app(address) as plain, celery_app(address, key_prefix=f"{PREFIX}:eu") as prefixed:
+        yield [plain, prefixed]
 
 
 @with_celery
-def test_celery_tasks_and_bindings(apps: list[tuple[Celery, Celery]]) -> None:
-    for index, (writer, reader) in enumerate(apps):
+def test_celery_tasks_and_bindings(apps: list[Celery]) -> None:
+    for app in apps:
         # A long name is hashed.
-        for queue in ("celery", "mail/100%", "q" * 300):
-            sent = writer.send_task("add", (2, date(2020, 2, 29)), queue=queue)
-            assert take_task(reader, queue) == (sent.id, [2, date(2020, 2, 29)])
-        exchange = Exchange(f"orders/{index}", "topic")
-        with writer.connection() as connection:
-            Queue("eu", exchange, "eu.*")(connection).declare()
-        sent = reader.send_task("ship", exchange=exchange, routing_key="eu.at", declare=[exchange])
-        assert take_task(writer, "eu") == (sent.id, [])
+        for index, queue in enumerate(("celery", "mail/100%", "q" * 300)):
+            assert take_task(app, queue) == (f"task {index}", [2, date(2020, 2, 29)])
+        exchange = Exchange("orders/1", "topic")
+        sent = app.send_task("ship", exchange=exchange, routing_key="eu.at", declare=[exchange])
+        assert take_task(app, "eu") == (sent.id, [])
 
 
 @with_celery
-def test_celery_results(apps: list[tuple[Celery, Celery]]) -> None:
-    for index, (writer, reader) in enumerate(apps):
-        done, failed, group = (f"{name}/{index}" for name in ("done", "failed", "group"))
-        writer.backend.mark_as_done(done, {"sum": 5})
-        writer.backend.mark_as_failure(failed, KeyError("ada"))
-        writer.GroupResult(group, [writer.AsyncResult(done), writer.AsyncResult(failed)]).save()
-        results = reader.GroupResult.restore(group, app=reader)
-        assert [(it.state, repr(it.result)) for it in results] == [
+def test_celery_results(apps: list[Celery]) -> None:
+    for app in apps:
+        assert [(it.state, repr(it.result)) for it in app.GroupResult.restore("group/1", app=app)] == [
             ("SUCCESS", "{'sum': 5}"),
             ("FAILURE", "KeyError('ada')"),
         ]
 
 
 @with_celery
-def test_celery_completes_a_started_chord(apps: list[tuple[Celery, Celery]]) -> None:
-    for writer, reader in apps:
-        header = [writer.AsyncResult("0"), writer.GroupResult("nested", [writer.AsyncResult("1")])]
-        body = writer.signature("total", task_id="body")
-        writer.backend.apply_chord(("chord/1", header), body)
-        writer.backend.set_chord_size("chord/1", 2)
-        for index, app in enumerate((writer, reader)):
-            request = Context(id=str(index), group="chord/1", group_index=index, chord=dict(body))
-            app.backend.on_chord_part_return(request, "SUCCESS", 10 + index)
-        assert take_task(reader) == ("body", [[10, [11]]])
+def test_celery_completes_a_started_chord(apps: list[Celery]) -> None:
+    for app in apps:
+        body = app.signature("total", task_id="body", queue="totals")
+        request = Context(id="1", group="chord/1", group_index=1, chord=dict(body))
+        app.backend.on_chord_part_return(request, "SUCCESS", 11)
+        assert take_task(app, "totals") == ("body", [[10, [11]]])
 
 
-def test_json_map(old: str, client: distkv.Client) -> None:
-    values = {"a/ü%": {"name": "Zoë\n", "tags": [True, None, 1.5, 2**70]}, "n": 41}
-    import_module(f"{old}._json_map").JsonMap(client, "users/").update(values)
-    reader = distkv.JsonMap(client, "users/")
-    assert dict(reader) == values
-    assert reader.modify("n", lambda number: number + 1) == 42
+def test_json_map(restore: Restore) -> None:
+    users = distkv.JsonMap(restore("json-map"), "users/")
+    assert dict(users) == {"a/ü%": {"name": "Zoë\n", "tags": [True, None, 1.5, 2**70]}, "n": 41}
+    assert users.modify("n", lambda number: number + 1) == 42

@@ -1,30 +1,33 @@
-"""A release's commands, flags, configuration keys and environment variables exist in the new binary."""
+"""The release's commands, flags, configuration keys and environment variables exist in the new binary."""
 
 import json
 import re
 from pathlib import Path
 
 import pytest
-from builds import NEW_BINARY, Release
+from builds import NEW_BINARY
 from cli_help import interface, recorded_interface
 from nodes import Cluster, certificates, free_address
 from processes import run, run_unchecked
 
 
-def test_commands_and_flags_exist(release: Release) -> None:
-    old, new = recorded_interface(release.commit), interface(NEW_BINARY)
+def test_commands_and_flags_exist() -> None:
+    old, new = recorded_interface(), interface(NEW_BINARY)
     assert {"distkv serve", "distkv completion"} <= old.keys()
     assert {"--json", "--prefer=nearest", "--endpoints $DISTKV_ENDPOINTS"} <= old["distkv get"]
     assert {command: missing for command in old if (missing := old[command] - new.get(command, set()))} == {}
 
 
 @pytest.mark.parametrize("form", ["flags", "file"])
-def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("security", ["tls", "secret", "secret_file"])
+def test_serve_accepts_all_settings(security: str, form: str, tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
         node = cluster.nodes[0]
         tls = certificates(NEW_BINARY, tmp_path / "certs", node.address) / "node"
         run(NEW_BINARY, "certs", "revoke", "alice", "--ca=ca", cwd=tls.parent)
         (tmp_path / "identities.json").write_text('{"URI:spiffe://example.org/shop": "shop"}')
+        run(NEW_BINARY, "secret", "new", tmp_path / "secret")
+        run(NEW_BINARY, "archive", "create", tmp_path / "archive", "--cluster-name=shop")
         known = {
             "listen": node.address,
             "advertise": node.address,
@@ -44,7 +47,7 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
             "snapshot_rate": "8MiB",
             "compaction_rate": "64MiB",
             "bootstrap_expect": 1,
-            "feature_level": 6,
+            "feature_level": 18,
             "heartbeat_interval": "200ms",
             "election_timeout": 1.5,
             "scrub_rate": "1MiB",
@@ -69,10 +72,24 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
             "backup_interval": "2h",
             "backup_keep": 3,
             "tls_server_name": node.address.partition(":")[0],
+            "archive": str(tmp_path / "archive"),
+            "archive_interval": "5s",
+            "archive_retention": "2h",
+            "cluster_name": "shop",
+            "peers": [node.address],
+            "secret": (tmp_path / "secret").read_text().strip(),
+            "secret_file": str(tmp_path / "secret"),
         }
-        released = re.findall(r"--([\w-]+)", " ".join(recorded_interface(release.commit)["distkv serve"]))
+        released = re.findall(r"--([\w-]+)", " ".join(recorded_interface()["distkv serve"]))
         names = {flag.replace("-", "_") for flag in released} - {"config", "help"}
         assert names - known.keys() == set(), "add the release's settings to this test"
+        # These exclude each other.
+        groups = {
+            "tls": {"join", "bootstrap", *(name for name in names if name.startswith("tls_"))},
+            "secret": {"secret", "join"},
+            "secret_file": {"secret_file", "peers"},
+        }
+        names -= set().union(*groups.values()) - groups[security]
         settings = {name: value for name, value in known.items() if name in names}
         flags = {"--" + name.replace("_", "-"): json.dumps(value).strip('["]') for name, value in settings.items()}
         if form == "flags":
@@ -86,6 +103,15 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
         (member,) = json.loads(cluster.cli(NEW_BINARY, "members", "--json"))
         assert (status["partitions"], status["replication_factor"], status["durable"]) == (2, 1, True)
         assert (member["address"], member["zone"], member["weight"]) == (node.address, "east", 1.5)
+
+
+@pytest.mark.parametrize("level", [0, 13, 17, 20])
+def test_serve_refuses_other_feature_levels(level: int, tmp_path: Path) -> None:
+    with Cluster(tmp_path, 1) as cluster:
+        (node,) = cluster.nodes
+        node.start(NEW_BINARY, f"--feature-level={level}")
+        assert re.search(r"feature.level", node.wait_failed())
+        assert not (node.directory / "identity.json").exists()
 
 
 def test_environment_variables_apply(tmp_path: Path) -> None:

@@ -1,52 +1,130 @@
-"""Committed data directories open with every key, value and revision. Needs no build of a release."""
+"""The directories of killed clusters open with every key, value and revision. See fixtures/README.md."""
 
 import hashlib
 import json
+import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 import distkv
 import pytest
-from builds import NEW_BINARY
+from builds import NEW_BINARY, unpack
 from celery_apps import celery_app, take_task
 from distkv.contrib.django import Cache
-from nodes import Cluster
-from processes import run
+from django.conf import settings
+from nodes import FULL_STOP_FORMAT, ROLLING_FORMAT, Cluster, Node, Row, free_address, parse_rows
+from processes import run, wait_until
 
-# Each archive holds n0, n1, ... of a cluster that was ended by SIGKILL, so some writes are only in the WAL.
-# The digest is the SHA-256 of the `repr` of the sorted list of (key, value, revision).
-FIXTURES = {
-    "format-1.tar.xz": (2802, "ac374ca0c6aec2d0977b2d41658815aefc0b7a80400ac953760a2447d965a66f"),
-    "level-6.tar.xz": (1591, "4f0844afdd4286a3e8ab42d021e96665a407b335469fd1726e929985b7cc9109"),
-    "level-10.tar.xz": (1002, "01650896f2c493a765d100b5c6ab539aa580adaec8b295f04e47ed9a1e28171f"),
-    "level-13.tar.xz": (1099, "ff2addb22bcff76a53a8dce52a1f648ca634ca203fdec72a5994189cad9e868b"),
+
+@dataclass(frozen=True)
+class Fixture:
+    """The rows that a release has read from a cluster, and how to start that cluster."""
+
+    keys: int
+    # The SHA-256 of the `repr` of the sorted rows. Without it, the archive has them in rows.jsonl.
+    digest: str = ""
+    # The keys that are compared. Jobs and cache entries are checked through their own APIs.
+    prefixes: tuple[bytes, ...] = (b"",)
+    flags: tuple[str, ...] = ()
+    # The directories that hold no data.
+    spares: tuple[str, ...] = ()
+
+
+EPHEMERAL = ("--ephemeral", "--local-reads")
+CLUSTERS = {
+    "format-1": Fixture(2802, "ac374ca0c6aec2d0977b2d41658815aefc0b7a80400ac953760a2447d965a66f"),
+    "level-6": Fixture(1591, "4f0844afdd4286a3e8ab42d021e96665a407b335469fd1726e929985b7cc9109"),
+    "level-10": Fixture(
+        1002, "01650896f2c493a765d100b5c6ab539aa580adaec8b295f04e47ed9a1e28171f", (b"plain/", b"user/")
+    ),
+    "level-13": Fixture(
+        1099, "ff2addb22bcff76a53a8dce52a1f648ca634ca203fdec72a5994189cad9e868b", (b"plain/",), EPHEMERAL, ("n3",)
+    ),
+    "level-18": Fixture(1100, "94320cbdeac5579963351f9598f85fe57dde5e9c49462f816fff6b4cd5ae919b", (b"plain/",)),
+    "unfinalized-13": Fixture(1198, prefixes=(b"plain/", b"late"), flags=EPHEMERAL, spares=("n3",)),
+    "metadata-tail-13": Fixture(60),
+    "metadata-tail-18": Fixture(60),
+    "expired-claim": Fixture(42),
+    "full-sessions": Fixture(3),
 }
-# The prefixes that a digest covers, if not all keys. Jobs and cache entries are checked through their own APIs.
-PREFIXES = {"level-10.tar.xz": ("plain/", "user/"), "level-13.tar.xz": ("plain/",)}
-FLAGS = {"level-13.tar.xz": ("--ephemeral", "--local-reads")}
 
 
 @contextmanager
-def opened(archive: str, directory: Path) -> Iterator[distkv.Client]:
-    run("tar", "-xf", Path(__file__).parent / "fixtures" / archive, "-C", directory)
+def started(name: str, directory: Path, missing: str = "") -> Iterator[Cluster]:
+    """Starts a fixture's nodes on new addresses, and waits until they have the current feature level."""
+    unpack(name, directory)
     with Cluster(directory, len(list(directory.glob("n?")))) as cluster:
+        if missing:
+            shutil.rmtree(directory / missing)
+            cluster.nodes = [node for node in cluster.nodes if node.directory.name != missing]
+        formats = [ROLLING_FORMAT if node.format == ROLLING_FORMAT else FULL_STOP_FORMAT for node in cluster.nodes]
         for node in cluster.nodes:
             run(NEW_BINARY, "verify", node.directory)
-        cluster.reopen(NEW_BINARY, *FLAGS.get(archive, ()))
-        with distkv.connect(cluster.endpoints, timeout=60) as client:
-            yield client
+        if name == "level-18":
+            start_service(cluster, directory)
+        else:
+            cluster.reopen(NEW_BINARY, *CLUSTERS[name].flags)
+        for node, expected_format in zip(cluster.nodes, formats, strict=True):
+            node.wait_upgraded(expected_format)
+        yield cluster
 
 
-def pairs(client: distkv.Client, archive: str) -> list[tuple[bytes, bytes]]:
-    return [pair for prefix in PREFIXES.get(archive, [""]) for pair in client.scan(prefix=prefix)]
+def start_service(cluster: Cluster, directory: Path) -> None:
+    """Starts instances that have `peers`, a secret and an archive. `copy` keeps the archive as it was."""
+    secret = directory / "secret"
+    secret.touch(0o600)
+    secret.write_text(json.loads((directory / "expected.json").read_text())["secret"])
+    shutil.copytree(directory / "archive", directory / "copy")
+    flags = (f"--peers={cluster.endpoints}", "--cluster-name=shop", f"--archive={directory / 'archive'}")
+    for node in cluster.nodes:
+        node.client_flags = [f"--secret-file={secret}"]
+        node.start(NEW_BINARY, *flags, *node.client_flags, f"--http-listen={free_address()}")
+    for node in cluster.nodes:
+        node.wait_ready()
+
+
+def credentials(directory: Path) -> dict[str, Path]:
+    return {"secret_file": directory / "secret"} if (directory / "secret").exists() else {}
+
+
+@contextmanager
+def opened(name: str, directory: Path) -> Iterator[distkv.Client]:
+    with (
+        started(name, directory) as cluster,
+        distkv.connect(cluster.endpoints, timeout=60, **credentials(directory)) as client,
+    ):
+        yield client
+
+
+def pairs(client: distkv.Client, name: str) -> list[tuple[bytes, bytes]]:
+    return [pair for prefix in CLUSTERS[name].prefixes for pair in client.scan(prefix=prefix)]
+
+
+def own_rows(node: Node) -> list[Row]:
+    """Reads a stopped node's directory alone: `salvage` applies its log to its state, and keeps the revisions."""
+    backup, restored = (node.directory.with_suffix(suffix) for suffix in (".backup", ".restored"))
+    run(NEW_BINARY, "salvage", node.directory, "--out", backup, "--allow-missing", "--yes")
+    distkv.restore(backup, restored)
+    with distkv.open(restored, disk_reserve=0, **credentials(restored.parent)) as client:
+        return [(key, value, client.get_entry(key).revision) for key, value in client.scan()]
+
+
+def metadata(node: Node) -> object:
+    """The cluster metadata as this node has applied it."""
+    status = json.loads(node.cli("status", "--json"))
+    assert status["address"] == node.address
+    members = [(row["id"], row["address"], row["replicas"]) for row in json.loads(node.cli("members", "--json"))]
+    return status["epoch"], status["partitions"], members
 
 
 def take_jobs(queue: distkv.Queue) -> list[tuple[bytes, int]]:
     """Acknowledges the ready jobs, and returns their values and attempts."""
     taken = []
     for _ in range(queue.stats().ready):
-        job = queue.claim(timeout=60)
+        job = queue.claim(timeout=60, backoff=0)
         taken.append((job.value, job.attempts))
         job.ack()
     return taken
@@ -59,24 +137,45 @@ def keys_with_ttl(client: distkv.Client) -> set[bytes]:
     return set(remaining)
 
 
-@pytest.mark.parametrize("archive", FIXTURES)
-def test_fixture_opens_with_all_data(archive: str, tmp_path: Path) -> None:
-    with opened(archive, tmp_path) as client:
-        rows = []
-        for key, value in pairs(client, archive):
-            entry = client.get_entry(key)
-            assert entry is not None, key
-            assert entry.value == value, key
-            rows.append((key, value, entry.revision))
-        assert (len(rows), hashlib.sha256(repr(rows).encode()).hexdigest()) == FIXTURES[archive]
+# Without n0, the survivors have a bare quorum, and include the replica with the longest unapplied tail.
+@pytest.mark.parametrize("missing", ["", "n0"], ids=["all", "without-n0"])
+@pytest.mark.parametrize("name", CLUSTERS)
+def test_every_replica_has_all_data(name: str, missing: str, tmp_path: Path) -> None:
+    fixture = CLUSTERS[name]
 
-        key, _, revision = max(rows, key=lambda row: row[2])
-        assert client.put(key, "updated", if_revision=revision) > revision
-        assert client.get(key) == b"updated"
+    def compared(rows: list[Row]) -> list[Row]:
+        return [row for row in rows if row[0].startswith(fixture.prefixes)]
+
+    with started(name, tmp_path, missing) as cluster:
+        storing = [node for node in cluster.nodes if node.directory.name not in fixture.spares]
+        rows = compared(storing[0].rows())
+        assert len(rows) == fixture.keys
+        if fixture.digest:
+            assert hashlib.sha256(repr(rows).encode()).hexdigest() == fixture.digest
+        else:
+            assert rows == compared(parse_rows((tmp_path / "rows.jsonl").read_text()))
+
+        with distkv.connect(cluster.endpoints, timeout=60, **credentials(tmp_path)) as client:
+            # Unlike a scan, a lookup depends on the mapping from keys to partitions.
+            assert client.get_many(key for key, _, _ in rows) == {key: value for key, value, _ in rows}
+            # Each replica computes this write's revision from its own counter.
+            key, _, revision = newest = max(rows, key=lambda row: row[2])
+            rows[rows.index(newest)] = (key, b"updated", updated := client.put(key, "updated", if_revision=revision))
+            assert updated > revision
+            assert len(client.members()) == len(cluster.nodes) + bool(missing)
+
+        wait_until(lambda: len({repr(metadata(node)) for node in cluster.nodes}) == 1, "equal metadata on all nodes")
+        # A replica catches up before it serves a read.
+        for node in storing:
+            assert compared(node.rows()) == rows, node.directory.name
+        for node in cluster.nodes:
+            node.stop(signal.SIGKILL)
+    for node in storing:
+        assert compared(own_rows(node)) == rows, node.directory.name
 
 
 def test_level_6_keeps_ttls_cursor_fencing_token_and_backup(tmp_path: Path) -> None:
-    with opened("level-6.tar.xz", tmp_path) as client:
+    with opened("level-6", tmp_path) as client:
         saved = json.loads((tmp_path / "expected.json").read_text())
         expiring = {key for key, _ in client.scan(prefix="ttl/")}
         assert keys_with_ttl(client) == expiring
@@ -93,13 +192,13 @@ def test_level_6_keeps_ttls_cursor_fencing_token_and_backup(tmp_path: Path) -> N
 
 
 def test_level_10_keeps_key_groups_jobs_quota_cache_and_backup(tmp_path: Path) -> None:
-    archive = "level-10.tar.xz"
+    name = "level-10"
     jobs = [(b"tried", 2)] + [(b"job %d" % index, 1) for index in range(10)]
-    with opened(archive, tmp_path) as client:
+    with opened(name, tmp_path) as client:
         saved = json.loads((tmp_path / "expected.json").read_text())
         distkv.restore(tmp_path / "store.backup", tmp_path / "restored")
         with distkv.open(tmp_path / "restored") as restored:
-            assert pairs(restored, archive) == pairs(client, archive)
+            assert pairs(restored, name) == pairs(client, name)
             assert take_jobs(client.queue("mail")) == jobs
             assert sorted(take_jobs(restored.queue("mail"))) == sorted(jobs)
             for store in (client, restored):
@@ -118,15 +217,15 @@ def test_level_10_keeps_key_groups_jobs_quota_cache_and_backup(tmp_path: Path) -
             assert lock.token > saved["token"]
 
 
-def test_level_13_keeps_members_deduplication_key_celery_values_and_backup(tmp_path: Path) -> None:
-    archive = "level-13.tar.xz"
-    with opened(archive, tmp_path) as client:
+@pytest.mark.parametrize("name", ["level-13", "unfinalized-13"])
+def test_level_13_keeps_members_deduplication_key_celery_values_and_backup(name: str, tmp_path: Path) -> None:
+    with opened(name, tmp_path) as client:
         saved = json.loads((tmp_path / "expected.json").read_text())
         assert client.get("late") == b"only in the log"
-        assert (client.upgrade_status().level, len(client.members())) == (13, 4)
+        assert len(client.members()) == 4
         distkv.restore(tmp_path / "store.backup", tmp_path / "restored")
         with distkv.open(tmp_path / "restored") as restored:
-            assert pairs(restored, archive) == pairs(client, archive)
+            assert pairs(restored, name) == pairs(client, name)
             for store in (client, restored):
                 mail = store.queue("mail")
                 assert str(mail.put_once("again", key="k")) == saved["once"]
@@ -134,13 +233,45 @@ def test_level_13_keeps_members_deduplication_key_celery_values_and_backup(tmp_p
                 assert [job.error for job in mail.dead()] == ["no such mailbox"]
                 assert store.ttl("plain/ttl/1").remaining > 1e8
 
-        with celery_app("distkv", client.status().address) as app:
+        with celery_app(client.status().address) as app:
             assert app.backend.get_result("done") == 42
             assert take_task(app) == ("waiting", [2, 3])
 
 
+def test_level_18_keeps_jobs_quota_cache_celery_values_backup_archive_and_dump(tmp_path: Path) -> None:
+    def assert_jobs(store: distkv.Client) -> None:
+        assert store.queue("mail").stats().ready == 2
+        assert [job.error for job in store.queue("mail").dead()] == ["no such mailbox"]
+
+    if not settings.configured:
+        settings.configure()
+    name, secret = "level-18", tmp_path / "secret"
+    with opened(name, tmp_path) as client:
+        address, stored = client.status().address, pairs(client, name)
+        flags = (f"--endpoints={address}", f"--secret-file={secret}", "--timeout=60")
+        assert client.get("late") == b"only in the log"
+        assert client.ttl("plain/ttl/1").remaining > 5e8
+        assert_jobs(client)
+        quotas = json.loads(run(NEW_BINARY, "quota", "list", "--json", *flags))
+        assert [quota["prefix"] for quota in quotas["sizes"]] == ["django//"]
+        assert Cache(client, {}).get_many(["page", "hits"]) == {"page": {"a": [1]}, "hits": 42}
+        with celery_app(f"{address}?secret_file={secret}") as app:
+            assert app.backend.get_result("done") == 42
+            assert take_task(app) == ("low", [2, 3])
+
+        for origin in ("store.backup", "copy"):
+            distkv.restore(tmp_path / origin, tmp_path / f"from-{origin}")
+            with distkv.open(tmp_path / f"from-{origin}", secret_file=secret) as restored:
+                assert pairs(restored, name) == stored
+                assert_jobs(restored)
+
+        assert client.delete_prefix("plain/") == len(stored)
+        run(NEW_BINARY, "load", tmp_path / "store.dump", "--yes", *flags)
+        assert pairs(client, name) == stored
+
+
 def test_an_archive_of_version_1_recovers_with_its_increments(tmp_path: Path) -> None:
-    run("tar", "-xf", Path(__file__).parent / "fixtures/archive-1.tar.xz", "-C", tmp_path)
+    unpack("archive-1", tmp_path)
     with distkv.open(tmp_path / "data", ephemeral=True, cluster_name="shop", archive=tmp_path / "archive") as client:
         stored = sorted((key, value, client.get_entry(key).revision) for key, value in client.scan(prefix="plain/"))
         digest = hashlib.sha256(repr(stored).encode()).hexdigest()

@@ -1,23 +1,31 @@
-"""A release's thin clients stay connected and lose no write while nodes are upgraded and partitions split."""
+"""A cluster of the release is upgraded and rolled back node by node, and clients of both versions lose no write."""
 
 import json
 from pathlib import Path
 
-from builds import NEW_BINARY, Release
+import distkv
+import pytest
+from builds import NEW_BINARY, released
 from native import compile_native, loaded_libraries, loader_environment
-from nodes import Cluster
+from nodes import ROLLING_FORMAT, Cluster, parse_rows
 from processes import TIMEOUT, spawn, wait_until
+
+pytestmark = pytest.mark.release
 
 WRITERS = 3
 WRITES_PER_STEP = 30
 
 
-def test_old_clients_lose_nothing(release: Release, tmp_path: Path) -> None:
-    program = compile_native(release, [Path(__file__).with_name("writer.cpp")])
-    environment = loader_environment(release.library, tmp_path)
+def test_an_upgrade_and_its_rollback_lose_nothing(tmp_path: Path) -> None:
+    old_binary, old_library = released("program"), released("library")
+    headers = released("source") / "include"
+    program = compile_native(Path(__file__).with_name("writer.cpp"), headers, old_library, tmp_path)
+    environment = loader_environment(old_library, tmp_path)
     logs = [tmp_path / f"writer{index}" for index in range(WRITERS)]
     with Cluster(tmp_path) as cluster:
-        cluster.bootstrap(release.binary)
+        cluster.bootstrap(old_binary)
+        new_client = cluster.enter_context(distkv.connect(cluster.endpoints, timeout=60))
+        expected = []
         writers = []
         for log in logs:
             with log.open("w") as file:
@@ -30,35 +38,52 @@ def test_old_clients_lose_nothing(release: Release, tmp_path: Path) -> None:
 
         def wait_for_writes() -> None:
             targets = {log: count(log) + WRITES_PER_STEP for log in logs}
+            key = b"new/%d" % len(expected)
+            expected.append((key, key, new_client.put(key, key, if_absent=True)))
+            assert new_client.get(key) == key
             wait_until(lambda: all(count(log) >= targets[log] for log in logs), "acknowledged writes")
 
+        def roll(binary: Path) -> None:
+            for node in cluster.nodes:
+                node.stop()
+                # While the second node is down, every quorum has one node of each version.
+                wait_for_writes()
+                node.start(binary)
+                node.wait_ready()
+                wait_until(node.is_settled, "the restarted node to catch up")
+                wait_for_writes()
+            assert [node.format for node in cluster.nodes] == [ROLLING_FORMAT] * 3
+
         wait_for_writes()
-        for node in cluster.nodes:
-            node.stop()
-            # While the second node is down, every quorum has one node of each version.
-            wait_for_writes()
-            node.start(NEW_BINARY)
-            node.wait_ready()
-            wait_until(node.is_settled, "the upgraded node to catch up")
-            wait_for_writes()
-        cluster.cli(NEW_BINARY, "upgrade", "finalize")
-        for _ in range(2):
-            partitions = json.loads(cluster.cli(NEW_BINARY, "partitions", "--json"))["partitions"]
-            cluster.cli(NEW_BINARY, "split", *(str(row["partition"]) for row in partitions[:3]))
-            wait_for_writes()
+        roll(NEW_BINARY)
+        partitions = json.loads(cluster.cli(NEW_BINARY, "partitions", "--json"))["partitions"]
+        cluster.cli(old_binary, "split", *(str(row["partition"]) for row in partitions[:3]))
+        wait_for_writes()
+        roll(old_binary)
         for writer in writers:
             writer.communicate(timeout=TIMEOUT)
             assert writer.returncode == 0
-        assert loaded_libraries(tmp_path) == {release.library}
+        assert loaded_libraries(tmp_path) == {old_library}
 
-        acknowledged = (line.split() for log in logs for line in log.read_text().splitlines())
-        expected = {key: (key, int(revision)) for key, revision in acknowledged}
-        for binary in (release.binary, NEW_BINARY):
-            rows = map(json.loads, cluster.cli(binary, "scan", "--json").splitlines())
-            assert {row["key"]: (row["value"], row["revision"]) for row in rows} == expected
+        acknowledged = (line.split() for log in logs for line in log.read_bytes().splitlines())
+        expected += [(key, key, int(revision)) for key, revision in acknowledged]
+        for binary in (old_binary, NEW_BINARY):
+            assert parse_rows(cluster.cli(binary, "scan", "--json")) == sorted(expected)
 
-        # The first release's batches and scans name only the partitions that the cluster was created with.
-        loaded = "".join(f"loaded/{index:04}\t{index}\n" for index in range(500))
-        (tmp_path / "input.tsv").write_text(loaded)
-        cluster.cli(release.binary, "load", str(tmp_path / "input.tsv"), "--format=tsv")
-        assert cluster.cli(release.binary, "dump", "--prefix=loaded/", "--format=tsv") == loaded
+
+@pytest.mark.parametrize("founder", ["old", "new"])
+def test_a_node_joins_a_cluster_of_the_other_version(founder: str, tmp_path: Path) -> None:
+    binaries = [released("program"), NEW_BINARY]
+    if founder == "new":
+        binaries.reverse()
+    with Cluster(tmp_path, 2) as cluster:
+        first, second = cluster.nodes
+        first.start(binaries[0], "--partitions=2", "--feature-level=18")
+        first.wait_ready()
+        revision = int(first.cli("put", "key", "value"))
+        second.start(binaries[1], f"--join={first.address}")
+        second.wait_ready()
+        cluster.wait_settled()
+        for node in cluster.nodes:
+            node.wait_upgraded(ROLLING_FORMAT)
+            assert node.rows() == [(b"key", b"value", revision)]

@@ -1,94 +1,84 @@
-"""A release's Rust programs compile and run with the new `kvcore` and `distkv` crates."""
+"""The release's documented Rust programs compile and run with the new `distkv` and `kvcore` crates.
+
+rustc links them with the libraries of the build under test, so the core is not compiled again. That build lists them
+in `cargo-artifacts.json`, which is the output of cargo's `--message-format=json`.
+"""
 
 import json
-import re
+from contextlib import ExitStack, closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from builds import ROOT, Release, since
-from nodes import Cluster
-from processes import BUILD_TIMEOUT, require, run
-from released_programs import check_conformance
+from builds import DIST, ROOT
+from nodes import free_address
+from processes import TIMEOUT, require, run, wait_until
+from released_programs import STORE_URL, check_quick_start, code_blocks, started
 
-# Must match the commands of the Makefile: after `make test`, cargo compiles nothing and only lists the artifacts.
-CARGO_BUILD = """
-. scripts/env.sh
-[ ! -e dist/counts.profdata ] || export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$PWD/dist/counts.profdata"
-cargo build --release --locked -p "$PACKAGE" --message-format=json-render-diagnostics
-"""
-
-with_crate = pytest.mark.parametrize("release", since("9a82615f"), indirect=True)
+pytestmark = pytest.mark.release
 
 
-def compiler(package: str, without: str) -> list[str]:
-    """A compiler command that can use the crates of a package's current release build, except one."""
-    require("cargo", "rustc")
-    crates = {}
-    search_paths = set()
-    messages = run("bash", "-ec", CARGO_BUILD, cwd=ROOT, env={"PACKAGE": package}, timeout=BUILD_TIMEOUT)
-    for message in map(json.loads, messages.splitlines()):
-        search_paths.update(message.get("linked_paths", []))
-        for file in map(Path, message.get("filenames", [])):
-            # Unoptimized crates are dependencies of build scripts and macros.
-            if file.suffix == ".rlib" and message["profile"]["opt_level"] != "0":
-                crates[message["target"]["name"]] = file
-    del crates[without]
-    search_paths.add(f"dependency={crates['kvcore'].parent}")
-    return [
-        *("rustc", "--edition=2024", "--cap-lints=allow", "-Cstrip=debuginfo"),
-        *(f"-L{path}" for path in sorted(search_paths)),
-        *(f"--extern={name}={file}" for name, file in crates.items()),
-    ]
+def compile_rust(source: Path, directory: Path, *crates: str) -> Path:
+    require("rustc")
+    messages = [json.loads(line) for line in (DIST / "cargo-artifacts.json").read_text().splitlines()]
+    libraries = [(it, Path(file)) for it in messages for file in it.get("filenames", []) if file.endswith(".rlib")]
+    macros = [Path(it["filenames"][0]) for it in messages if it.get("target", {}).get("kind") == ["proc-macro"]]
+    paths = {path for it in messages for path in it.get("linked_paths", [])}
+    paths |= {f"dependency={file.parent}" for file in [*macros, *(file for _, file in libraries)]}
+    profile = next(it["profile"] for it, _ in libraries if it["target"]["name"] == "tokio")
+
+    def library(crate: str) -> Path:
+        found = [(it, file) for it, file in libraries if it["target"]["name"] == crate]
+        assert found, f"the build under test has not compiled {crate}"
+        # Build scripts and macros may have their own copy, with another profile or fewer features.
+        return max(found, key=lambda pair: (pair[0]["profile"] == profile, len(pair[0]["features"])))[1]
+
+    program = directory / source.stem
+    run(
+        *("rustc", "--edition=2024", "--cap-lints=allow", "-Cstrip=debuginfo", source, "-o", program),
+        *(f"-L{path}" for path in sorted(paths)),
+        *(f"--extern={crate}={library(crate)}" for crate in crates),
+        # Selects the toolchain that compiled the libraries.
+        cwd=ROOT,
+    )
+    return program
 
 
-@pytest.fixture(scope="module")
-def rustc() -> list[str]:
-    return compiler("distkv-standalone", without="distkv_standalone")
+def test_documented_programs_run(source: Path, tmp_path: Path) -> None:
+    (statements,) = code_blocks(source / "README.md", "rust")
+    readme = f"async fn readme() -> distkv::Result<()> {{\n{statements}Ok(())\n}}\n"
+    (tmp_path / "manual.rs").write_text("".join(code_blocks(source / "docs/rust.md", "rust")) + readme)
+    check_quick_start(tmp_path, compile_rust(tmp_path / "manual.rs", tmp_path, "distkv", "tokio"), env=STORE_URL)
 
 
-@pytest.fixture(scope="session")
-def rustc_with_crate(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Has the dependencies of the conformance runner, and the new `distkv` crate with all its features."""
-    command = compiler("conformance", without="distkv")
-    library = tmp_path_factory.mktemp("crate") / "libdistkv.rlib"
-    crate = ("--crate-name=distkv", "--crate-type=rlib", '--cfg=feature="rocksdb"', '--cfg=feature="serde"')
-    run(*command, ROOT / "bindings/rust/src/lib.rs", *crate, "-o", library)
-    return [*command, f"--extern=distkv={library}"]
+def test_kvcore_example_runs(source: Path, tmp_path: Path) -> None:
+    program = compile_rust(source / "kvcore/examples/quickstart.rs", tmp_path, "kvcore")
+    assert "Vienna" in run(program, cwd=tmp_path)
 
 
-def test_quickstart_runs(release: Release, rustc: list[str], tmp_path: Path) -> None:
-    run(*rustc, release.source / "kvcore/examples/quickstart.rs", "--out-dir", tmp_path)
-    assert "Vienna" in run(tmp_path / "quickstart", cwd=tmp_path)
+def request(address: str, method: str, path: str, body: object = None) -> tuple[int, bytes]:
+    with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
+        connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        return response.status, response.read()
 
 
-def test_standalone_example_runs(release: Release, rustc: list[str], tmp_path: Path) -> None:
-    sources = release.source / "examples/standalone/src"
-    library, binary = tmp_path / "libdistkv_standalone.rlib", tmp_path / "distkv"
-    crate = ("--crate-name=distkv_standalone", "--crate-type=rlib", '--cfg=feature="rocksdb"')
-    run(*rustc, sources / "lib.rs", *crate, "-o", library, env={"CARGO_PKG_VERSION": "0.0.0"})
-    run(*rustc, sources / "main.rs", f"--extern=distkv_standalone={library}", "-o", binary)
-    with Cluster(tmp_path, 1) as cluster:
-        cluster.bootstrap(binary)
-        cluster.cli(binary, "put", "key", "value")
-        assert cluster.cli(binary, "scan") == "key\tvalue\n"
+def test_axum_example_runs(source: Path, tmp_path: Path) -> None:
+    crates = ("axum", "clap", "distkv", "serde", "tokio", "tracing", "tracing_subscriber")
+    bank = compile_rust(source / "examples/axum/src/main.rs", tmp_path, *crates)
+    web, peers = ([free_address() for _ in range(3)] for _ in range(2))
 
+    def serves(address: str) -> bool:
+        with suppress(ConnectionRefusedError):
+            return request(address, "GET", "/accounts/ada")[0] == 404
+        return False
 
-@with_crate
-def test_documented_program_runs(release: Release, rustc_with_crate: list[str], tmp_path: Path) -> None:
-    page, source = (release.source / "docs/rust.md").read_text(), tmp_path / "manual.rs"
-    source.write_text("".join(re.findall(r"^```rust\n(.*?)^```", page, re.DOTALL | re.MULTILINE)))
-    run(*rustc_with_crate, source, "--out-dir", tmp_path)
-    assert "Vienna" in run(tmp_path / "manual", cwd=tmp_path)
-
-
-@with_crate
-def test_crate_tests_pass(release: Release, rustc_with_crate: list[str], tmp_path: Path) -> None:
-    run(*rustc_with_crate, "--test", release.source / "bindings/rust/tests/api/main.rs", "-o", tmp_path / "tests")
-    assert re.search(r"test result: ok\. [1-9]", run(tmp_path / "tests", cwd=tmp_path))
-
-
-@with_crate
-def test_conformance_runner_passes(release: Release, rustc_with_crate: list[str], tmp_path: Path) -> None:
-    runner = tmp_path / "runner"
-    run(*rustc_with_crate, release.source / "tests/conformance/src/main.rs", "-o", runner)
-    check_conformance(release, tmp_path, runner)
+    with ExitStack() as cleanup:
+        for index in range(3):
+            flags = (f"--http={web[index]}", f"--listen={peers[index]}", f"--join={','.join(peers)}")
+            cleanup.enter_context(started(tmp_path / f"n{index}.log", bank, *flags, f"--data-dir=n{index}"))
+        wait_until(lambda: all(map(serves, web)), "the instances to serve")
+        assert request(web[0], "PUT", "/accounts/ada", {"balance": 100})[0] == 201
+        assert request(web[1], "PUT", "/accounts/grace", {"balance": 0})[0] == 201
+        assert request(web[2], "PUT", "/transfers/1", {"from": "ada", "to": "grace", "amount": 30})[0] == 200
+        assert request(web[0], "GET", "/accounts/grace") == (200, b'{"balance":30}')

@@ -1,20 +1,25 @@
-"""A process on a release's library and one on the new library share a directory, and each takes over from the other."""
+"""Processes on the release's library and on the new one share a directory, and each takes over from the other."""
 
 from contextlib import ExitStack
 from pathlib import Path
 
 import distkv
 import pytest
-from builds import NEW_LIBRARY, Release, since
+from builds import DIST, NEW_LIBRARY, released
 from native import compile_native, loaded_libraries, loader_environment
 from processes import TIMEOUT, spawn, wait_until
 
 
-@pytest.mark.parametrize("release", since("e09bf78"), indirect=True)
-def test_takeover_loses_nothing(release: Release, tmp_path: Path) -> None:
-    program = compile_native(release, [Path(__file__).with_name("writer.cpp")], "-DSHARED_STORE")
+@pytest.mark.release
+def test_takeover_loses_nothing(tmp_path: Path) -> None:
+    writer_source = Path(__file__).with_name("writer.cpp")
+    builds = {"old": (released("source"), released("library")), "new": (DIST, NEW_LIBRARY)}
+    programs = {}
+    for version, (prefix, library) in builds.items():
+        (directory := tmp_path / version).mkdir()
+        programs[version] = compile_native(writer_source, prefix / "include", library, directory, "-DSHARED_STORE")
     store = tmp_path / "store"
-    libraries = {"old": release.library, "new": NEW_LIBRARY}
+    libraries = {version: library for version, (_, library) in builds.items()}
     logs = []
 
     def wait_for_writes(writer, log):
@@ -29,11 +34,11 @@ def test_takeover_loses_nothing(release: Release, tmp_path: Path) -> None:
             logs.append(log)
             environment = loader_environment(libraries[version], tmp_path)
             with log.open("w") as file:
-                writer = cleanup.enter_context(spawn(program, store, f"{log.name}/", stdout=file, env=environment))
+                process = spawn(programs[version], store, f"{log.name}/", stdout=file, env=environment)
+                writer = cleanup.enter_context(process)
             wait_for_writes(writer, log)
             return writer
 
-        # The release creates the store, so that it has a feature level which both versions support.
         writer = start("old")
         for version in ("new", "old"):
             host, writer = writer, start(version)

@@ -1,86 +1,67 @@
-"""Data directories and dump files written by a release's binary are read completely by the new one."""
+"""The dump files and the cleanly closed node of every release are read completely."""
 
-import base64
 import json
-import random
-import signal
+import time
 from pathlib import Path
 
 import distkv
 import pytest
-from builds import NEW_BINARY, Release, since
-from nodes import Cluster
+from builds import NEW_BINARY, unpack
+from nodes import FULL_STOP_FORMAT, ROLLING_FORMAT, Cluster, Row, parse_rows
 from processes import run
 
-
-def write_data(cluster: Cluster, binary: Path, generation: int, expected: dict[bytes, bytes]) -> None:
-    """Makes batched, conditional and deleting writes, some over the previous generation, and updates `expected`."""
-    generator = random.Random(generation)
-    pairs = {b"key/%d" % (generation * 400 + index): generator.randbytes(index) for index in range(500)}
-    pairs |= {bytes(range(256)): b"binary key", b"large": generator.randbytes(300_000), "ü\t\n\\".encode(): b"\t\n\\"}
-    lines = (
-        json.dumps({"key_base64": base64.b64encode(key).decode(), "value_base64": base64.b64encode(value).decode()})
-        for key, value in pairs.items()
-    )
-    cluster.cli(binary, "load", "-", "--batch=100", stdin="\n".join(lines) + "\n")
-    expected.update(pairs)
-    cluster.cli(binary, "put", f"single/{generation}", "value", "--if-absent")
-    expected[b"single/%d" % generation] = b"value"
-    cluster.cli(binary, "delete", f"key/{generation + 1}")
-    del expected[b"key/%d" % (generation + 1)]
+RELEASES = ["468ad0c", "e09bf78", "0ac056ba", "9a82615f", "076a40ae"]
+TTL = 1e9
 
 
-def revisions(cluster: Cluster, binary: Path) -> list[int]:
-    return [json.loads(line)["revision"] for line in cluster.cli(binary, "scan", "--json").strip().split("\n")]
+def unpack_rows(fixture: str, directory: Path) -> list[Row]:
+    """Unpacks a fixture, and returns the rows that its release has read from it."""
+    unpack(fixture, directory)
+    rows = parse_rows((directory / "rows.jsonl").read_text())
+    pairs = {key: value for key, value, _ in rows}
+    assert (len(pairs), pairs[bytes(range(256))], len(pairs[b"large"])) == (203, b"binary key", 307_200)
+    return rows
 
 
-def assert_contents(cluster: Cluster, expected: dict[bytes, bytes]) -> None:
+def assert_contents(cluster: Cluster, rows: list[Row], has_ttls: bool, downtime: float = 0) -> None:
+    expected = {key: value for key, value, _ in rows}
     with distkv.connect(cluster.endpoints, timeout=60) as client:
         assert dict(client.scan()) == expected
         # Unlike a scan, a lookup depends on the mapping from keys to partitions.
         assert client.get_many(expected) == expected
+        ttls = {key: seconds for key in expected if (seconds := client.ttl(key).remaining) is not None}
+    assert set(ttls) == ({b"large", b"key/7"} if has_ttls else set())
+    assert all(TTL - downtime - 3600 <= seconds <= TTL for seconds in ttls.values()), ttls
 
 
-@pytest.mark.parametrize("size", [1, 3])
-@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGKILL], ids=["closed", "killed"])
-def test_data_directory_opens(release: Release, signum: signal.Signals, size: int, tmp_path: Path) -> None:
-    expected: dict[bytes, bytes] = {}
-    with Cluster(tmp_path, size) as cluster:
-        cluster.bootstrap(release.binary)
-        write_data(cluster, release.binary, 0, expected)
-        # A clean restart flushes the first generation, so a killed node has data in both RocksDB and the WAL.
-        for node in cluster.nodes:
-            node.stop()
-        cluster.reopen(release.binary)
-        write_data(cluster, release.binary, 1, expected)
-        tuning = json.loads(cluster.cli(release.binary, "tune", "--moves-per-node=7", "--json"))
-        old_revisions = revisions(cluster, release.binary)
-        for node in cluster.nodes:
-            node.stop(signum)
-        for node in cluster.nodes:
+@pytest.mark.parametrize("fixture", [*(f"node-{release}" for release in RELEASES), "single-file"])
+def test_closed_node_opens(fixture: str, tmp_path: Path) -> None:
+    rows = unpack_rows(fixture, tmp_path)
+    with Cluster(tmp_path, 1) as cluster:
+        (node,) = cluster.nodes
+        # `verify` reads only a state in RocksDB.
+        if fixture != "single-file":
             run(NEW_BINARY, "verify", node.directory)
-
         cluster.reopen(NEW_BINARY)
-        assert_contents(cluster, expected)
-        assert revisions(cluster, NEW_BINARY) == old_revisions
+        node.wait_upgraded(ROLLING_FORMAT if fixture == "node-076a40ae" else FULL_STOP_FORMAT)
+        # The time since the recording counts towards a TTL on the machine that made it, until that reboots.
+        downtime = max(0, time.time() - (tmp_path / "rows.jsonl").stat().st_mtime)
+        assert_contents(cluster, rows, has_ttls=fixture not in {"node-468ad0c", "single-file"}, downtime=downtime)
+        tuning = json.loads((tmp_path / "tuning.json").read_text())
         assert tuning.items() <= json.loads(cluster.cli(NEW_BINARY, "tune", "--json")).items()
-        write_data(cluster, NEW_BINARY, 2, expected)
-        assert_contents(cluster, expected)
+
+        # The new version also reads what it has added to the directory.
+        revision = int(cluster.cli(NEW_BINARY, "put", "added", "value"))
+        node.stop()
+        cluster.reopen(NEW_BINARY)
+        assert node.rows() == sorted([*rows, (b"added", b"value", revision)])
 
 
 @pytest.mark.parametrize("file_format", ["json", "tsv"])
-def test_dump_file_loads(release: Release, file_format: str, tmp_path: Path) -> None:
-    expected: dict[bytes, bytes] = {}
-    with Cluster(tmp_path / "old", 1) as cluster:
-        cluster.bootstrap(release.binary)
-        write_data(cluster, release.binary, 0, expected)
-        if has_ttls := release.commit in since("e09bf78"):
-            cluster.cli(release.binary, "ttl", "large", "--set=3600")
-        cluster.cli(release.binary, "dump", tmp_path / "dump", "--format", file_format)
+@pytest.mark.parametrize("release", RELEASES)
+def test_dump_file_loads(release: str, file_format: str, tmp_path: Path) -> None:
+    rows = unpack_rows(f"node-{release}", tmp_path)
     with Cluster(tmp_path / "new", 1) as cluster:
         cluster.bootstrap(NEW_BINARY)
-        cluster.cli(NEW_BINARY, "load", tmp_path / "dump", "--format", file_format)
-        assert_contents(cluster, expected)
-        if has_ttls:
-            with distkv.connect(cluster.endpoints, timeout=60) as client:
-                assert client.ttl("large").remaining == pytest.approx(3600, abs=600)
+        cluster.cli(NEW_BINARY, "load", tmp_path / f"dump.{file_format}", "--format", file_format)
+        assert_contents(cluster, rows, has_ttls=release != "468ad0c")

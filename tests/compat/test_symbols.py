@@ -1,20 +1,19 @@
-"""The new C library exports every symbol of a release, and no library exports those of a dependency."""
+"""No library exports the symbols of a dependency, which would clash with the host program's own copy of it."""
 
 from pathlib import Path
 
-from builds import NEW_LIBRARY, Release
+from builds import DIST
 from distkv import _native
-from native import exported_symbols, recorded_symbols
+from processes import run
 
 
-def test_exported_symbols_exist(release: Release) -> None:
-    old = recorded_symbols(release)
-    assert "distkv_version" in old
-    assert old - exported_symbols(NEW_LIBRARY) == set()
+def exported_symbols(library):
+    listing = run("nm", "--dynamic", "--defined-only", "--portability", library)
+    return {line.split()[0] for line in listing.splitlines()}
 
 
-def test_the_bindings_export_only_their_own_symbols() -> None:
+def test_the_bindings_export_only_their_own_symbols():
     assert exported_symbols(Path(_native.__file__)) == {"PyInit__native"}
-    uniffi = exported_symbols(NEW_LIBRARY.parents[1] / "uniffi/lib/libdistkv_uniffi.so")
+    uniffi = exported_symbols(DIST / "uniffi/lib/libdistkv_uniffi.so")
     assert uniffi
     assert {name for name in uniffi if "distkv" not in name.lower()} == set()

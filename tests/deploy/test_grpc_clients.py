@@ -49,8 +49,8 @@ def node_example(tmp_path_factory: pytest.TempPathFactory) -> Example:
 
 @pytest.fixture
 def address(node: MonitoredNode) -> str:
-    """The address of a running node."""
-    node.start(BINARY, "--partitions=8")
+    """The address of a running node with the default partitioning, as in the examples' READMEs."""
+    node.start(BINARY)
     node.wait_ready()
     return node.address
 
@@ -105,7 +105,10 @@ def test_the_npm_lock_file_names_no_registry() -> None:
     assert [name for name, package in packages.items() if "resolved" in package] == []
 
 
-def test_a_scan_with_a_large_value_fits_the_default_receive_limit(address: str) -> None:
+def test_a_scan_with_a_large_value_fits_the_default_receive_limit(node: MonitoredNode) -> None:
+    node.start(BINARY, "--partitions=8")
+    node.wait_ready()
+    address = node.address
     # The small values do not fill a page, and together with the large one they exceed 4 MiB.
     pairs = [(b"scan/%03d" % index, b"%03d" % index * 300) for index in range(900)]
     pairs.append((b"scan/large", b"x" * (7 * MIB // 2)))

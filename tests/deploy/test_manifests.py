@@ -27,16 +27,42 @@ def embedded(examples):
     return {f"{item['kind']}/{item['metadata']['name']}": item["spec"] for item in items}
 
 
-def location_of(container, namespace="test"):
-    """Returns the directory and the settings in a container's LOCATION."""
-    fields = {"metadata.namespace": namespace, "spec.nodeName": "worker-1.internal"}
+@pytest.fixture
+def job(examples):
+    """The pod of the Job that creates the archive."""
+    return yaml.safe_load((examples / "kubernetes-create-archive.yaml").read_text())["spec"]["template"]
+
+
+def expand(text, environment):
+    return re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], text)
+
+
+def environment_of(container, namespace="test", pod=""):
+    fields = {"metadata.name": pod, "metadata.namespace": namespace, "spec.nodeName": "worker-1.internal"}
     environment = {}
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-        environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], value)
-    url = urlsplit(environment["LOCATION"])
+        environment[variable["name"]] = expand(value, environment)
+    return environment
+
+
+def command_of(container):
+    return [expand(word, environment_of(container)) for word in container["command"]]
+
+
+def location_of(container, namespace="test"):
+    """Returns the directory and the settings in a container's LOCATION."""
+    url = urlsplit(environment_of(container, namespace)["LOCATION"])
     assert (url.scheme, url.netloc) == ("distkv", "")
     return url.path, dict(parse_qsl(url.query, strict_parsing=True))
+
+
+def mount_secret(binary, directory):
+    """Lays out a new secret as the kubelet does, behind the links that let it replace all files at once."""
+    (directory / "..version").mkdir(parents=True)
+    run(binary, "secret", "new", directory / "..version/shop")
+    (directory / "..data").symlink_to("..version")
+    (directory / "shop").symlink_to("..data/shop")
 
 
 def run_hook(container, directory):
@@ -48,7 +74,10 @@ def run_hook(container, directory):
 
 
 def serve_locally(node, arguments, environment, addresses):
-    """Starts a node as an example does. An address or path without a local replacement is a KeyError."""
+    """Starts a node as an example does, and returns its variables.
+
+    An address or path without a local replacement is a KeyError.
+    """
     local = addresses | {
         "/var/lib/distkv": node.directory,
         "/var/lib/distkv/data": node.directory / "data",
@@ -61,10 +90,12 @@ def serve_locally(node, arguments, environment, addresses):
     command, *flags = map(localize, arguments)
     assert command == "serve"
     node.directory.mkdir()
+    variables = {name: localize(value) for name, value in environment.items()}
     with pytest.MonkeyPatch.context() as patch:
-        for name, value in environment.items():
-            patch.setenv(name, localize(value))
+        for name, value in variables.items():
+            patch.setenv(name, value)
         node.serve(node.binary, *flags, "--disk-reserve=0")
+    return variables
 
 
 def assert_serves_and_stops(cluster):
@@ -110,26 +141,23 @@ def test_the_statefulsets_command_forms_a_cluster(manifest, cluster):
     pods = {f"distkv-{i}.distkv.test.svc:{ports['grpc']}": node.address for i, node in enumerate(cluster.nodes)}
 
     def start_pod(index):
-        node, environment = cluster.nodes[index], {}
-        fields = {"metadata.name": f"distkv-{index}", "metadata.namespace": "test"}
-
-        def expand(text):
-            return re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], text)
-
-        for variable in container["env"]:
-            value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-            environment[variable["name"]] = expand(value)
+        node = cluster.nodes[index]
+        environment = environment_of(container, pod=f"distkv-{index}")
+        arguments = [expand(word, environment) for word in container["args"]]
         own = {f"0.0.0.0:{ports['grpc']}": node.address, f"0.0.0.0:{ports['http']}": node.http.address}
-        serve_locally(node, map(expand, container["args"]), environment, pods | own)
+        variables = serve_locally(node, arguments, environment, pods | own)
         wait_until(lambda: node.process.poll() is not None or node.http.status(live["path"]) == 200, "liveness")
         assert node.process.poll() is None, node.log.read_text()
+        return variables
 
     # A pod that waits for its peers is live, but not ready.
-    start_pod(0)
+    variables = start_pod(0)
     assert cluster.nodes[0].http.status(ready["path"]) == 503
     start_pod(1)
     start_pod(2)
     wait_until(lambda: all(node.http.status(ready["path"]) == 200 for node in cluster.nodes), "readiness")
+    # `kubectl exec` gives a command the container's variables.
+    run(cluster.nodes[0].binary, "health", "--wait=60", env=variables)
     assert_serves_and_stops(cluster)
     lines = [line for node in cluster.nodes for line in node.log.read_text().splitlines()]
     assert [json.loads(line) for line in lines if not line.startswith("ready node=")]
@@ -153,19 +181,23 @@ def test_the_manifest_is_consistent(manifest):
     assert f"--bootstrap-expect={statefulset['replicas']}" in container["args"]
 
 
-def test_the_deployments_command_forms_a_cluster(examples, embedded, cluster, tmp_path):
+def test_the_deployments_command_forms_a_cluster(examples, embedded, job, cluster, tmp_path):
     [container] = embedded["Deployment/shop"]["template"]["spec"]["containers"]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-    ready = container["readinessProbe"]["httpGet"]
+    live, ready = (container[probe]["httpGet"] for probe in ("livenessProbe", "readinessProbe"))
+    assert live["port"] == ready["port"] == "http"
     _, settings = location_of(container)
-    run(cluster.nodes[0].binary, "secret", "new", tmp_path / "secret")
+    mount_secret(cluster.nodes[0].binary, tmp_path / "secret")
+    program, *arguments = command_of(job["spec"]["containers"][0])
+    arguments[arguments.index(settings["archive"])] = tmp_path / "archive"
+    run(sys.executable, "-m", program, *arguments)
 
     def start_pod(node):
         web = HttpEndpoint()
         local = {
-            f"0.0.0.0:{ports[container['livenessProbe']['tcpSocket']['port']]}": web.address,
+            f"0.0.0.0:{ports[container['startupProbe']['httpGet']['port']]}": web.address,
             f"shop-peers.test.svc:{ports['grpc']}": cluster.endpoints,
-            "/etc/distkv/secret/shop": tmp_path / "secret",
+            "/run/secrets/shop": tmp_path / "secret",
             "/var/backups/distkv/archive": tmp_path / "archive",
         }
         query = "&".join(
@@ -182,6 +214,7 @@ def test_the_deployments_command_forms_a_cluster(examples, embedded, cluster, tm
     first, *others = cluster.nodes
     sites = [start_pod(first)]
     assert first.http.status(ready["path"]) == 503
+    assert first.http.status(live["path"]) == 200
     sites += map(start_pod, others)
     wait_until(lambda: all(node.http.status(ready["path"]) == 200 for node in cluster.nodes), "readiness")
     assert [site.get("/") for site in sites] == [(200, f"{visits}\n") for visits in (1, 2, 3)]
@@ -224,9 +257,9 @@ def test_the_deployment_is_consistent(examples, embedded):
     assert ports[container["readinessProbe"]["httpGet"]["port"]] == ports["grpc"] + 80
     claim = mounts[settings["archive"].rpartition("/")[0]]["persistentVolumeClaim"]["claimName"]
     assert embedded[f"PersistentVolumeClaim/{claim}"]["accessModes"] == ["ReadWriteMany"]
-    mount, _, file = settings["secret_file"].rpartition("/")
-    command = f"secret generic {mounts[mount]['secret']['secretName']} --from-file {file}="
-    assert command in (examples / "README.md").read_text()
+    secret = mounts[settings["secret_file"]]["secret"]["secretName"]
+    assert f"secret generic {secret} --from-file " in (examples / "README.md").read_text()
+    assert not any("subPath" in mount for mount in container["volumeMounts"])
 
     # Peers must find unready pods, and requests must not.
     assert peers["clusterIP"] == "None"
@@ -235,6 +268,13 @@ def test_the_deployment_is_consistent(examples, embedded):
     assert deployment["replicas"] >= int(settings.get("bootstrap_expect", 3))
     assert deployment["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
 
+    # Nothing ends a pod that waits for its peers.
+    assert "start_timeout" not in settings
+    assert container["startupProbe"]["failureThreshold"] == 2**31 - 1
+
+    # No machine gets two of the three replicas.
+    [constraint] = pod["topologySpreadConstraints"]
+    assert (constraint["minDomains"], constraint["maxSkew"], constraint["whenUnsatisfiable"]) == (3, 1, "DoNotSchedule")
     assert settings["zone"] == "worker-1.internal"
     assert settings["cluster_name"] != location_of(container, "staging")[1]["cluster_name"]
 
@@ -248,14 +288,32 @@ def test_the_deployment_is_consistent(examples, embedded):
     assert grace + 5 + drain * 20 / 16 < deployment["minReadySeconds"]
 
 
+def test_only_the_job_creates_the_deployments_archive(embedded, job):
+    pod = embedded["Deployment/shop"]["template"]["spec"]
+    [container] = pod["containers"]
+    [creator] = job["spec"]["containers"]
+    _, settings = location_of(container)
+    name = f"--cluster-name={settings['cluster_name']}"
+    assert command_of(creator) == ["distkv", "archive", "create", settings["archive"], name]
+    assert creator["image"] == container["image"]
+    assert job["spec"]["securityContext"] == pod["securityContext"]
+    assert all(mount in container["volumeMounts"] for mount in creator["volumeMounts"])
+    assert all(volume in pod["volumes"] for volume in job["spec"]["volumes"])
+    # With the service's labels, `peers` would list the Job's pod.
+    assert "metadata" not in job
+    assert "initContainers" not in pod
+    assert not any(item.startswith("Job/") for item in embedded)
+
+
 def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):
     dockerfile = (examples / "Dockerfile").read_text()
     workspace = tomllib.loads((examples / "../../Cargo.toml").read_text())["workspace"]
-    package = tomllib.loads((examples / "../standalone/Cargo.toml").read_text())["package"]
+    package = tomllib.loads((examples / "../../kvcore/cli/Cargo.toml").read_text())["package"]
     security = manifest["StatefulSet"]["spec"]["template"]["spec"]["securityContext"]
     assert f"FROM rust:{workspace['package']['rust-version']}-" in dockerfile
     assert f"-p {package['name']} " in dockerfile
     assert f"USER {security['runAsUser']}:{security['runAsGroup']}\n" in dockerfile
+    assert re.search(r"apt-get install .* ca-certificates", dockerfile.rpartition("\nFROM ")[2])
 
 
 def test_the_cert_manager_example_names_the_advertised_hosts(examples, manifest):

@@ -9,7 +9,7 @@ def test_only_an_instance_without_a_probe_warns(cluster, tmp_path):
     probed, unprobed, _ = cluster.nodes
     # The first has started earlier, so it would warn earlier.
     for node in probed, unprobed:
-        node.launch(f"--peers={node.address}", f"--secret-file={tmp_path / 'secret'}", tls=False)
+        node.launch(f"--peers={node.address}", "--ephemeral=true", f"--secret-file={tmp_path / 'secret'}", tls=False)
         node.wait_ready()
     assert probed.http.status("/servez") == 200
     wait_until(lambda: f"probe http://{unprobed.http.address}/servez" in unprobed.log.read_text(), "the warning")

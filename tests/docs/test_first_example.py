@@ -8,6 +8,7 @@ from pathlib import Path
 
 import distkv
 import pytest
+from nodes import free_address
 from processes import run, run_unchecked, spawn
 
 HERE = Path(__file__).resolve().parent
@@ -54,6 +55,8 @@ def test_its_instances_are_a_cluster(scenario, server, tmp_path):
     if run_unchecked(*NAMESPACES, "ip", "link", "add", "name", "hub", "type", "bridge").returncode:
         pytest.skip("namespaces: this user cannot create a network in a namespace")
     url = re.sub(r"s3://[^&]*", str(tmp_path / "archive"), PRODUCTION)
+    create = re.search(r"`distkv (archive create [^`]*)`", README)[1]
+    run(sys.executable, "-m", "distkv", *re.sub(r"s3://\S*", str(tmp_path / "archive"), create).split())
     # A file, because the pods would keep a pipe open.
     with (
         Path("scenario.log").open("w") as log,
@@ -64,3 +67,11 @@ def test_its_instances_are_a_cluster(scenario, server, tmp_path):
         status = process.wait(600)
     print(Path("scenario.log").read_text())
     assert status == 0, run("tail", "-n", "20", *sorted(tmp_path.glob("pod*.log"))[-5:])
+
+
+def test_its_first_server_creates_no_cluster_by_itself():
+    first = re.search(r"^dist/bin/distkv (serve .*)", README, re.MULTILINE)[1]
+    arguments = first.replace("127.0.0.1", free_address().partition(":")[0]).split()
+    done = run_unchecked(sys.executable, "-m", "distkv", *arguments, "--start-timeout=1")
+    assert done.returncode == 1
+    assert "bootstrap needs every node" in done.stderr

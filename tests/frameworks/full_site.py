@@ -17,8 +17,6 @@ settings.configure(
     ALLOWED_HOSTS=["*"],
     CACHES={"default": CACHE | {"OPTIONS": {"max_size": os.environ["MAX_SIZE"]}}},
     SESSION_ENGINE="distkv.contrib.django",
-    # Sessions are nearer to their expiry than pages, so they would go first.
-    SESSION_COOKIE_AGE=3600,
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
     ROOT_URLCONF=__name__,
     SECRET_KEY="test",

@@ -32,11 +32,11 @@ class Site(ExitStack):
         run(BINARY, "certs", kind, name, "--ca", self.ca, "--out", self.directory / out)
         return self.directory / out
 
-    def add_node(self, *flags, host=None, env=None):
+    def add_node(self, *flags, host=None, env=None, partitions=4):
         node = Node(self.directory / f"n{len(self.nodes)}", self)
         node.tls = self.issue("node", host or node.address.partition(":")[0], f"{node.directory.name}.tls")
         node.http = free_address()
-        join = f"--join={self.nodes[0].address}" if self.nodes else "--partitions=4"
+        join = f"--join={self.nodes[0].address}" if self.nodes else f"--partitions={partitions}"
         node.flags = (f"--tls-dir={node.tls}", f"--http-listen={node.http}", "--log-format=json", join, *flags)
         with pytest.MonkeyPatch.context() as patch:
             for name, value in (env or {}).items():
@@ -71,7 +71,7 @@ class Site(ExitStack):
     def add_user(self, name):
         """Returns the TLS directory of a new user who may read and write every key."""
         self.cli("role", "add", name)
-        self.cli("role", "grant", name, "readwrite", "")
+        self.cli("role", "grant", name, "readwrite", "", "--allow-all")
         self.cli("user", "add", name, "--role", name)
         return self.issue("client", name, name)
 

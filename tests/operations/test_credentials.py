@@ -31,7 +31,7 @@ def test_a_revocation_ends_open_connections_and_spares_other_certificates(site):
     site.start(2)
     leaked, fresh = site.add_user("shop"), site.issue("client", "shop", "fresh")
     thief = site.connect(leaked)
-    thief.put_many({str(n): "" for n in range(50)})
+    thief.put_many({str(n): "" for n in range(50)}, by_partition=True)
     stolen = {it["address"] for it in site.json("clients")["connections"] if it["user"] == "shop"}
     owner = site.connect(fresh)
     owner.count("")
@@ -133,13 +133,18 @@ def test_the_backup_role_allows_backups_and_nothing_else(site, tmp_path):
     tls = site.issue("client", "nightly", "nightly")
     assert json.loads(site.cli("backup", tmp_path / "backup", "--json", tls=tls))["keys"] == 1
     wait_until(lambda: site.json("health")["backup_age_ms"] is not None, "the record of the backup")
-    for command in ["get", "key"], ["user", "list"], ["du"], ["restore", tmp_path / "backup", "--prefix=", "--dry-run"]:
+    for command in (
+        ["get", "key"],
+        ["user", "list"],
+        ["du"],
+        ["restore", tmp_path / "backup", "--prefix=k", "--dry-run"],
+    ):
         assert "PermissionDenied" in site.attempt(*command, tls=tls).stderr
 
 
 @pytest.mark.parametrize("online", [False, True])
 @pytest.mark.parametrize("drop", [False, True])
-def test_a_restore_warns_of_revoked_tokens_or_drops_them(site, tmp_path, online, drop):
+def test_a_restore_needs_a_choice_to_keep_or_drop_tokens(site, tmp_path, online, drop):
     [node] = site.start(1).nodes
     site.cli("user", "add", "former", "--role", "admin")
     token = site.cli("token", "create", "former").strip()
@@ -154,9 +159,12 @@ def test_a_restore_warns_of_revoked_tokens_or_drops_them(site, tmp_path, online,
     if online:
         start()
     where = "--online" if online else f"--data-dir={node.directory}"
-    restored = site.attempt("restore", tmp_path / "backup", where, *["--drop-tokens"] * drop)
+    refused = site.attempt("restore", tmp_path / "backup", where)
+    assert refused.returncode == 1
+    assert "--keep-tokens or --drop-tokens" in refused.stderr
+    restored = site.attempt("restore", tmp_path / "backup", where, "--drop-tokens" if drop else "--keep-tokens")
     assert restored.returncode == 0, restored.stderr
-    assert f"(users: 1, tokens: {1 - drop}), including what was revoked" in restored.stderr
+    assert "(users: 1), including what was revoked" in restored.stderr
     if not online:
         start()
     assert site.attempt("user", "list", f"--token={token}").returncode == int(drop)

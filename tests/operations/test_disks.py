@@ -45,7 +45,7 @@ def test_the_scrub_finds_corrupt_metadata_and_the_node_keeps_serving(site):
     site.cli("role", "add", "app")
     site.cli("role", "grant", "app", "read", marker)
     site.cli("put", "a", "1")
-    site.cli("compact")
+    site.cli("compact", "--all")
     assert site.metric(node, "scrub_errors_total") == 0
     flipped = 0
     for path in node.directory.glob("state/*.sst"):

@@ -44,6 +44,77 @@ def test_only_the_prefix_is_evicted_also_after_a_restart(site):
     assert (quota["evict"], quota["keep"], db.count("shop/cart/")) == (True, [{"prefix": "shop/cart/"}], 200)
 
 
+@pytest.mark.parametrize("partitions", [1, 4])
+def test_the_oldest_writes_go_first_whatever_their_expiry(site, partitions):
+    site.add_node(partitions=partitions)
+    db = site.start(0).connect()
+    with db.lease(600) as lease:
+        db.put("shop/leased", VALUE, lease=lease)
+        db.put("shop/rewritten", VALUE)
+        db.put_many({f"shop/permanent/{n:03}": VALUE for n in range(100)})
+        db.put_many({f"shop/tomorrow/{n:03}": VALUE for n in range(800)}, ttl=86400)
+        db.put_many({f"shop/page/{n:03}": VALUE for n in range(100)}, ttl=600)
+        db.put("shop/rewritten", VALUE)
+        site.cli("quota", "size", "shop/", "500000", "--evict")
+        wait_until(lambda: db.count("shop/") < 450, "the eviction")
+        assert "shop/leased" in db
+    assert (db.count("shop/permanent/"), db.count("shop/page/"), "shop/rewritten" in db) == (0, 100, True)
+    assert db.count("shop/tomorrow/") > 300
+
+
+def test_many_keys_are_evicted_in_the_order_of_their_writes(site):
+    site.add_node(partitions=1)
+    db = site.start(0).connect()
+    # They fill several pages and commands, and outnumber the buckets of the histogram.
+    for batch in reversed(range(20)):
+        db.put_many({f"shop/{batch:02}/{n:091}": "" for n in range(2000)})
+    site.cli("quota", "size", "shop/", "1000000", "--evict")
+    wait_until(lambda: used(site) is not None and used(site) <= 900_000, "the eviction")
+    assert [db.count(f"shop/{batch:02}/") for batch in range(20)] == [2000] * 4 + [1090] + [0] * 15
+
+
+def test_only_removing_a_quota_drops_its_exemptions(site):
+    db = site.start(1).connect()
+
+    def quota():
+        (only,) = site.json("quota", "list")["sizes"]
+        return only["limit_bytes"], only["evict"], {kept["prefix"] for kept in only["keep"]}
+
+    exempt = {f"cachelib/shop/cart{n}/" for n in range(15)}
+    site.cli("quota", "size", "cachelib/shop/", "1MiB", "--evict", *(f"--keep={prefix}" for prefix in exempt))
+    assert cachelib.Cache(db, key_prefix="shop", max_size="2MiB").set("k", 1)
+    exempt.add("cachelib/shop/session:")
+    wait_until(lambda: quota() == (2 << 20, True, exempt), "the cache's size")
+
+    site.cli("quota", "size", "cachelib/shop/", "3MiB", "--evict")
+    for flags, cause in [((), "exemptions"), (("--evict", "--keep=cachelib/shop/cart99/"), "too many")]:
+        refused = site.attempt("quota", "size", "cachelib/shop/", "4MiB", *flags)
+        assert refused.returncode != 0
+        assert cause in refused.stderr
+    assert quota() == (3 << 20, True, exempt)
+    table = site.cli("quota", "list")
+    assert all(f'"{prefix}"' in table for prefix in exempt)
+
+    site.cli("quota", "size", "cachelib/shop/", "off")
+    site.cli("quota", "size", "cachelib/shop/", "4MiB", "--evict", "--keep=cachelib/shop/session:")
+    assert quota() == (4 << 20, True, {"cachelib/shop/session:"})
+
+
+def test_a_site_that_raises_its_version_keeps_the_operators_exemption(site):
+    if not settings.configured:
+        settings.configure()
+    db = site.start(1).connect()
+    site.cli("quota", "size", "django//", "1MiB", "--evict", "--keep=django//:1:cart")
+    for version in range(1, 21):
+        # A process sets each size once.
+        cache = django.Cache(db, {"VERSION": version, "OPTIONS": {"max_size": (1 << 20) + version}})
+        cache.set("k", 1)
+    (quota,) = site.json("quota", "list")["sizes"]
+    exempt = {kept["prefix"] for kept in quota["keep"]}
+    assert quota["limit_bytes"] == (1 << 20) + 20
+    assert {"django//:1:cart", "django//:20:django.contrib.sessions."} <= exempt
+
+
 def test_a_key_group_gets_the_whole_quota(site):
     db = site.start(1).connect()
     db.colocate("shop/")
@@ -55,7 +126,7 @@ def test_a_key_group_gets_the_whole_quota(site):
 def test_locks_jobs_and_sessions_are_not_offered(site):
     site.start(1)
     for prefix, cause in [("", "locks and jobs"), ("_queues/", "locks and jobs"), ("django//", "sessions")]:
-        assert cause in site.attempt("quota", "size", prefix, "1MiB", "--evict").stderr
+        assert cause in site.attempt("quota", "size", prefix, "1MiB", "--evict", "--allow-all").stderr
     assert site.json("quota", "list")["sizes"] == []
 
 

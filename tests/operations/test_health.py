@@ -8,7 +8,9 @@ from pathlib import Path
 
 import distkv
 import pytest
-from processes import run, spawn, wait_until
+from conftest import BINARY
+from nodes import Cluster
+from processes import run, run_unchecked, spawn, wait_until
 
 
 def test_the_last_backup_is_recorded_once_it_is_complete(site, tmp_path):
@@ -63,17 +65,46 @@ def wait_for_warnings(site, *expected):
     assert site.cli("health", "--wait=120") == "healthy\n"
 
 
-def test_too_few_nodes_and_zones_are_warnings(site):
+def test_too_few_nodes_are_a_warning_and_two_zones_on_one_machine_fail(site):
     first = site.add_node("--zone=a")
     wait_for_warnings(site, "run at least three nodes")
     assert site.metric(first, "failures_tolerated") == 0
     assert site.metric(first, "groups_dependent_on_one_zone") == 0
     site.add_node("--zone=a")
     site.add_node("--zone=b")
-    wait_for_warnings(site, 'zone "a"')
+
+    def problems():
+        return json.loads(site.attempt("health", "--json").stdout)["problems"]
+
+    expected = 'the loss of zone "a" would leave no quorum for the metadata group and partitions'
+    wait_until(lambda: [it.startswith(expected) for it in problems()] == [True], "only the zone to be a problem")
+    assert site.attempt("health").returncode == 1
     assert site.metric(first, "failures_tolerated") == 1
     assert site.metric(first, "groups_dependent_on_one_zone") == 5
     assert site.metric(first, "groups_dependent_on_one_machine") == 0  # loopback addresses are exempt
+    site.add_node("--zone=c")
+    wait_for_warnings(site)
+
+
+@pytest.mark.usefixtures("site")
+def test_a_lost_quorum_names_recover_if_there_is_an_archive(tmp_path):
+    archive = tmp_path / "archive"
+    run(BINARY, "archive", "create", archive, "--cluster-name=shop")
+    with Cluster(tmp_path / "cluster") as cluster:
+        flags = (f"--join={cluster.endpoints}", "--bootstrap-expect=3", "--ephemeral=true", "--cluster-name=shop")
+        for node in cluster.nodes:
+            node.start(BINARY, *flags, f"--archive={archive}")
+        survivor, *lost = cluster.nodes
+        survivor.wait_ready()
+        survivor.cli("health", "--wait=100")
+        for node in lost:
+            node.process.kill()
+
+        def advice():
+            return run_unchecked(BINARY, "health", f"--endpoints={survivor.address}").stdout
+
+        wait_until(lambda: "run `distkv recover`" in advice(), "the advice")
+        assert advice().startswith("not healthy")
 
 
 def test_the_risks_of_another_node_are_warnings(site):

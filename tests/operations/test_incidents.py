@@ -1,5 +1,6 @@
 """Stages the incidents of docs/incidents.md, and resolves each with that page's commands."""
 
+import json
 import os
 import signal
 import socket
@@ -14,6 +15,14 @@ from itertools import cycle, pairwise
 import distkv
 import pytest
 from processes import spawn, wait_until
+
+
+def any_report(site, *arguments):
+    """A report that may be partial, which its exit status must show."""
+    result = site.attempt(*arguments, "--json")
+    report = json.loads(result.stdout)
+    assert result.returncode == int(report["partial"]), result.stderr
+    return report
 
 
 @contextmanager
@@ -100,7 +109,7 @@ def test_a_prefix_that_fills_the_disk(site, runbook):
     db = site.connect(site.add_user("app"))
     db.put_many({f"orders/{n}": "new" for n in range(100)} | {"logs/audit/1": "kept"})
     for part in range(12):
-        db.put_many({f"logs/debug/{part}/{n}": os.urandom(100_000) for n in range(20)})
+        db.put_many({f"logs/debug/{part}/{n}": os.urandom(100_000) for n in range(20)}, by_partition=True)
     steps = runbook("A prefix fills the disk")
 
     assert first_row(steps.step("du"), "PREFIX")[-2:] == ["241", "logs/"]
@@ -118,10 +127,10 @@ def test_a_prefix_that_fills_the_disk(site, runbook):
     assert "size quota" in site.json("health")["warnings"][0]
 
     # The values are in files now, as they would be on a full disk.
-    site.cli("compact")
+    site.cli("compact", "--all")
     assert steps.step("delete-prefix") == "240\n"
     assert steps.step("compact").count(" ok\n") == 3
-    assert all(node["bytes_after"] < 1 << 20 for node in site.json("compact")["nodes"])
+    assert all(node["bytes_after"] < 1 << 20 for node in site.json("compact", "--all")["nodes"])
 
     def space_is_free():
         with suppress(FileNotFoundError):  # a table was deleted after it was listed
@@ -198,7 +207,8 @@ def test_a_deleted_prefix(site, runbook, tmp_path):
     assert db.get("users/1") == b"newer"
     site.assert_audited("RestorePrefix", "orders/", "dry_run: false")
 
-    assert site.json("restore", backup, "--prefix=") == {"restored": 0, "overwritten": 0, "kept": 1502, "skipped": 2}
+    everything = site.json("restore", backup, "--prefix=", "--allow-all")
+    assert everything == {"restored": 0, "overwritten": 0, "kept": 1502, "skipped": 2}
     assert site.json("restore", backup, "--prefix=users/", "--overwrite")["overwritten"] == 1
     assert db.get("users/1") == b"old"
     db.delete_prefix("orders/")
@@ -223,7 +233,7 @@ def test_leaked_leases(site, runbook):
     leaking, other = (site.connect(site.add_user(name)) for name in ("crawler", "shop"))
     # Rows are sorted by remaining time, which each partition measures separately. The longer TTL is always first.
     leases = [site.enter_context(leaking.lease(ttl, manual_renewal=True)) for ttl in [1800] * 299 + [3600]]
-    leaking.put_many({"workers/a": "", "workers/b": ""}, lease=leases[-1])
+    leaking.put_many({"workers/a": "", "workers/b": ""}, lease=leases[-1], by_partition=True)
     kept, steps = site.enter_context(other.lease(600)), runbook("Leaked leases")
     other.put("shops/a", "", lease=kept)
 
@@ -239,7 +249,7 @@ def test_leaked_leases(site, runbook):
 
 def test_reports_are_complete_during_leadership_transfers(site):
     db = site.start(3).connect()
-    db.put_many({f"workers/{n}": "" for n in range(40)}, lease=site.enter_context(db.lease(3600)))
+    db.put_many({f"workers/{n}": "" for n in range(40)}, lease=site.enter_context(db.lease(3600)), by_partition=True)
     targets, transfers, complete = cycle(member.id for member in db.members()), [], []
 
     def transfer():
@@ -248,7 +258,7 @@ def test_reports_are_complete_during_leadership_transfers(site):
             transfers.append(db.transfer(len(transfers) % 4, next(targets), timeout=5))
 
     def check_a_report():
-        began, report = time.monotonic(), site.json("leases")
+        began, report = time.monotonic(), any_report(site, "leases")
         if report["partial"]:
             assert time.monotonic() - began > 2, "the node did not wait for the new leader"
         else:
@@ -268,7 +278,7 @@ def test_disconnecting_closes_only_that_client(site):
         return {it["address"] for it in site.json("clients")["connections"] if it["user"] == user}
 
     for client in clients:
-        client.put_many({str(n): "" for n in range(50)})
+        client.put_many({str(n): "" for n in range(50)}, by_partition=True)
     closed, others = addresses("crawler").pop(), addresses("shop")
     assert site.json("disconnect", closed)["disconnected"] == 1
     wait_until(lambda: closed not in addresses("crawler"), "the connection to close")
@@ -284,13 +294,13 @@ def test_reports_are_partial_while_nodes_are_down_and_quotas_survive(site):
     site.cli("quota", "size", "full/", "0")
     reports = [["du"], ["top", "--for=0.1"], ["clients"], ["leases"], ["locks"]]
     for report in reports:
-        wait_until(lambda report=report: not site.json(*report)["partial"], "a complete report")
+        wait_until(lambda report=report: not any_report(site, *report)["partial"], "a complete report")
     ids = {member["address"]: member["id"] for member in site.json("members")}
     for down in (1, 2):
         site.nodes[-down].stop(signal.SIGKILL)
         missing = sorted(ids[node.address] for node in site.nodes[-down:])
         for report in reports:
-            assert [site.json(*report)[field] for field in ("partial", "missing_nodes")] == [True, missing]
+            assert [any_report(site, *report)[field] for field in ("partial", "missing_nodes")] == [True, missing]
         assert "partial result" in site.attempt("du").stderr
     assert site.attempt("compact", missing[0]).returncode == 1
 
@@ -313,7 +323,7 @@ def test_a_slow_request_names_its_user_its_client_and_what_it_waited_for(site):
 
     def pause_a_node():
         """Only a put that the other node has accepted as leader waits for the log, so this may take several turns."""
-        db.put_many({f"key{n}": "x" for n in range(8)})
+        db.put_many({f"key{n}": "x" for n in range(8)}, by_partition=True)
         process, end = next(nodes).process, time.monotonic() + 10
         with repeating(*(lambda n=n: db.put(f"key{n}", "x") for n in range(8))):
             process.send_signal(signal.SIGSTOP)

@@ -11,9 +11,10 @@ from test_incidents import repeating
 def test_campaigns_are_refused_and_locks_only_by_a_quota_of_their_own(site):
     db = site.start(1).connect()
     lock, leader = db.lock("billing", ttl=600), db.campaign("primary", "here", ttl=600)
-    site.cli("quota", "size", "", "0")
-    with pytest.raises(distkv.TooLargeError, match="size quota"):
+    site.cli("quota", "size", "", "0", "--allow-all")
+    with pytest.raises(distkv.TooLargeError, match="size quota") as refusal:
         db.campaign("other", bytes(100_000))
+    assert refusal.value.reason == "SizeQuota"
     with db.lock("cleanup"):
         assert db.get("_locks/cleanup") == b""
     site.cli("quota", "size", "_locks/", "0")

@@ -61,7 +61,7 @@ def test_three_nodes_that_fail_one_by_one(site, page, tmp_path):
     site.cli("health", "--wait=120")
     db, stopped = site.connect(), threading.Event()
     db.put_many({f"key{n}": os.urandom(1000) for n in range(5000)})
-    site.cli("compact")
+    site.cli("compact", "--all")
     site.cli("backup", tmp_path / "backup")
 
     def load():

@@ -104,14 +104,9 @@ class Fleet:
             }
         for name in "archive", "backups", "secret":
             (root / name).mkdir()
-        if server_name := template.settings().get("tls_server_name"):
-            self.tls = {"tls_dir": str(root / "tls"), "tls_server_name": server_name}
-            commands = [["certs", "ca", "ca"], ["certs", "node", server_name, "--ca=ca", "--out=tls"]]
-        else:
-            self.tls = {"secret_file": str(root / "secret/shop")}
-            commands = [["secret", "new", "secret/shop"]]
-        for arguments in commands:
-            subprocess.run([PROGRAM, *arguments], cwd=root, check=True, stdout=subprocess.DEVNULL, timeout=120)
+        self.tls = {"secret_file": str(root / "secret/shop")}
+        command = [str(PROGRAM), "secret", "new", self.tls["secret_file"]]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=120)
         compiler = ["cc", "-shared", "-fPIC", "-o", str(root / "resolver.so"), str(HERE / "resolver.c"), "-ldl"]
         subprocess.run(compiler, check=True, timeout=120)
 
@@ -145,7 +140,7 @@ class Fleet:
             "JOURNAL": str(journal),
             "POD_IP": host,  # the services name their keys and queues by it
             "LD_PRELOAD": str(self._root / "resolver.so"),
-            "ROLLOUT_NAME": (settings.get("peers") or settings["join"]).partition(":")[0],
+            "ROLLOUT_NAME": settings["peers"].partition(":")[0],
             "ROLLOUT_RECORDS": str(self._root / "records"),
         }
         command = [template.localize(word, host, self.ports, disk) for word in template.image.command]

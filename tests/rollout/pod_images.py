@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from pod_template import ROOT, SERVICES, Image, read_deployment
+from pod_template import DIST, ROOT, SERVICES, Image, read_deployment
 
 
 def released(commit: str, part: str) -> Path:
@@ -37,7 +37,7 @@ def celery(directory: Path) -> Image:
 
 def spring(directory: Path) -> Image:
     directory.mkdir()
-    jars = ROOT / "dist/kotlin/lib"
+    jars = DIST / "kotlin/lib"
     for file in ROOT / "tests/frameworks/jvm/pom.xml", jars / "distkv.jar", *jars.glob("jna-*"):
         shutil.copy(file, directory)
     copy = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
@@ -51,7 +51,7 @@ def spring(directory: Path) -> Image:
     return Image(["java", *small, *files, *waits, *address, "-cp", f"{directory}:{directory}/*", "shop.Shop"])
 
 
-def shell(directory: Path, source: Path = ROOT, library: Path = ROOT / "dist/lib/libdistkv.so.0") -> Image:
+def shell(directory: Path, source: Path = ROOT, library: Path = DIST / "lib/libdistkv.so.0") -> Image:
     directory.mkdir()
     _build(directory, "cc", f"-I{source}/include", SERVICES / "shop.c", library, "-o", "shop")
     # The trap stands for the kernel's rule that a container's first process ignores signals without a handler.

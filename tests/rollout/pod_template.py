@@ -13,7 +13,8 @@ import yaml
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SERVICES = HERE / "services"
-PROGRAM = ROOT / "dist/bin/distkv"
+DIST = ROOT / "dist"
+PROGRAM = DIST / "bin/distkv"
 
 
 def read_deployment(source: Path = ROOT) -> Any:
@@ -57,10 +58,9 @@ class Template:
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], value)
         values["LOCATION"] += "&disk_reserve=0"  # dozens of pods share one disk
-        if "&peers=" in values["LOCATION"]:
-            values["LOCATION"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
+        values["LOCATION"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
         # The archive would hide a loss in a drain.
-        values["LOCATION"] = values["LOCATION"].replace("&archive=", "&backup_dir=")
+        values["LOCATION"] = values["LOCATION"].replace("&archive=", "&ephemeral=true&backup_dir=")
         return values
 
     def settings(self) -> dict[str, str]:

@@ -18,7 +18,6 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
-from copy import deepcopy
 from itertools import count, product
 
 import distkv
@@ -30,7 +29,7 @@ from pod_template import Template
 DEPLOYS = int(os.environ.get("ROLLOUT_DEPLOYS", "10"))
 MIB = int(os.environ.get("ROLLOUT_MIB", "200"))
 SEED = int(os.environ.get("ROLLOUT_SEED", "1"))
-RELEASE, RELEASE_VERSION = "9a82615f", "0.3.0"
+RELEASE, RELEASE_VERSION = "076a40ae", "0.4.0"
 WRITERS = 3
 BULK_BYTES = 128 << 10
 
@@ -295,9 +294,6 @@ def test_an_upgrade_and_its_rollback(tmp_path):
     source, library = (pod_images.released(RELEASE, part) for part in ("source", "library"))
     old = Template(pod_images.shell(tmp_path / "old", source, library), source=source)
     new = Template(pod_images.shell(tmp_path / "new"))
-    # The release cannot talk to nodes with a secret, so the upgrade keeps its location and adds a name.
-    new.container |= deepcopy({name: old.container[name] for name in ("env", "volumeMounts")})
-    new.container["env"][-1]["value"] += "&cluster_name=shop"
 
     def upgrade_and_roll_back(fleet, chance):
         for name, template, version in ("upgrade", new, distkv.__version__), ("rollback", old, RELEASE_VERSION):

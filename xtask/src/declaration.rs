@@ -25,7 +25,6 @@ pub struct Call {
     /// The method of `Admin`; `None` if the Rust crate has the call elsewhere.
     rust_name: Option<String>,
     kotlin_class: String,
-    since: u32,
     doc: String,
     doctest: Option<String>,
     /// The call of the core's method, with the converted arguments under their own names.
@@ -45,8 +44,6 @@ struct Record {
     name: String,
     core: String,
     doc: String,
-    /// Its name in UniFFI. A record with added fields has another, because Kotlin's class needs more members than UniFFI writes.
-    uniffi: String,
     by_hand: String,
     fields: Vec<Field>,
 }
@@ -58,23 +55,21 @@ struct Field {
     json: String,
     /// Whether its fields are those of the outer record in JSON.
     flattened: bool,
-    /// Whether a release has the record without it.
-    added: bool,
     doc: String,
     r#type: Row,
 }
 
 pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
     let mut types: Types = toml::from_str(&tree.read("xtask/types.toml")?)?;
-    let (file, core) = (syn::parse_file(text)?, tree.rust_files("kvcore/src")?);
+    let file = syn::parse_file(text)?;
+    let core = [tree.rust_files("kvcore/src")?, tree.rust_files("kvcore/crates")?].concat();
     let version = attributes(&file.attrs, &["c_api_version"])?.remove("c_api_version");
     let c_api_version = version.ok_or("`c_api_version` is missing")?.parse()?;
-    let (mut calls, mut records) = (Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut records = Vec::new();
     for item in &file.items {
         let (name, added) = match item {
-            Item::Fn(item) => {
-                (&item.sig.ident, call(item, &types, c_api_version).map(|one| calls.push(one)))
-            }
+            Item::Fn(item) => (&item.sig.ident, call(item, &types).map(|one| calls.push(one))),
             Item::Struct(item) => {
                 (&item.ident, record(item, &mut types, &core).map(|one| records.push(one)))
             }
@@ -89,24 +84,20 @@ pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
     Ok(Api { c_api_version, calls, records })
 }
 
-fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
-    let known = ["since", "core", "discardable", "c", "cpp", "rust", "c_result", "kotlin_class"];
+fn call(item: &ItemFn, types: &Types) -> Result<Call> {
+    let known = ["core", "discardable", "c", "cpp", "rust", "c_result", "kotlin_class"];
     let mut given = attributes(&item.attrs, &known)?;
-    let since = given
-        .get("since")
-        .and_then(|text| text.parse().ok())
-        .filter(|since| *since <= c_api_version);
-    let since =
-        since.ok_or(format!("it needs #[since = \"{c_api_version}\"], at most `c_api_version`"))?;
     let doc =
         Some(doc(&item.attrs)).filter(|doc| !doc.is_empty()).ok_or("it needs a doc comment")?;
 
     let mut layers: BTreeMap<_, Vec<_>> = LAYERS.split(' ').map(|layer| (layer, vec![])).collect();
-    let (mut names, mut options) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut options = None;
     for input in &item.sig.inputs {
         let FnArg::Typed(input) = input else { return Err("leave out `self`".into()) };
         let Pat::Ident(name) = &*input.pat else { return Err("name each argument".into()) };
-        let (name, (ty, _)) = (name.ident.to_string(), type_name(&input.ty)?);
+        let name = name.ident.to_string();
+        let (ty, _) = type_name(&input.ty)?;
         let label = attributes(&input.attrs, &["swift"])?.remove("swift");
         for (layer, arguments) in &mut layers {
             let Some(mut argument) = types.argument(&name, &ty, layer)? else { continue };
@@ -140,20 +131,21 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
     let mut c_result = types.c_results.get(form).ok_or("its result has no form in C")?.clone();
     c_result.extend(given.remove("c_result").map(|name| ("name".into(), name)));
 
-    let (name, discardable) = (item.sig.ident.to_string(), given.contains_key("discardable"));
+    let name = item.sig.ident.to_string();
+    let discardable = given.contains_key("discardable");
     let suffix = if form == "json" && !discardable { "_json" } else { "" };
     let (prose, doctest) = doc.split_once("\n\n>>>").unzip();
     let c_name = given.remove("c").unwrap_or(format!("{name}{suffix}"));
     Ok(Call {
         c_name: format!("distkv_client_{c_name}"),
         cpp_name: given.remove("cpp").unwrap_or(format!("{name}{suffix}")),
-        rust_name: Some(given.remove("rust").unwrap_or(name.clone())).filter(|it| it != "by_hand"),
+        rust_name: Some(given.remove("rust").unwrap_or(name.clone()))
+            .filter(|name| name != "by_hand"),
         kotlin_class: given.remove("kotlin_class").unwrap_or("Client".into()),
         core: given.remove("core").unwrap_or(format!("{name}({})", names.join(", "))),
         doc: prose.unwrap_or(&doc).into(),
         doctest: doctest.map(|rest| format!(">>>{rest}")),
         name,
-        since,
         options,
         result,
         c_result,
@@ -163,7 +155,7 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
 }
 
 fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Record> {
-    let mut given = attributes(&item.attrs, &["core", "by_hand", "added"])?;
+    let mut given = attributes(&item.attrs, &["core", "by_hand"])?;
     let name = item.ident.to_string();
     let core = given.remove("core").unwrap_or(name.clone());
     let mut found = Vec::new();
@@ -180,14 +172,8 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
             format!("kvcore has {} public structs named `{core}`, not one", found.len()).into()
         );
     };
-    let added: Vec<_> = given.get("added").iter().flat_map(|it| it.split_whitespace()).collect();
-    let fields: Vec<_> =
-        found.fields.iter().map(|one| field(one, types, &added)).collect::<Result<_>>()?;
-    if !fields.iter().skip_while(|one| !one.added).map(|one| &one.core).eq(&added) {
-        return Err("`added` must list the last fields, in order".into());
-    }
-    let uniffi = if added.is_empty() { name.clone() } else { format!("{name}Fields") };
-    types.add_record(&name, &core, &uniffi);
+    let fields = found.fields.iter().map(|one| field(one, types)).collect::<Result<_>>()?;
+    types.add_record(&name, &core);
     let by_hand = given.remove("by_hand").unwrap_or_default();
     if !by_hand
         .split_whitespace()
@@ -195,10 +181,10 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
     {
         return Err("`by_hand` can only list python, rust, uniffi and swift".into());
     }
-    Ok(Record { name, core, doc: doc(&found.attrs), uniffi, by_hand, fields })
+    Ok(Record { name, core, doc: doc(&found.attrs), by_hand, fields })
 }
 
-fn field(field: &syn::Field, types: &Types, added: &[&str]) -> Result<Field> {
+fn field(field: &syn::Field, types: &Types) -> Result<Field> {
     let core = field.ident.as_ref().ok_or("a field has no name")?.to_string();
     let serde = serde_options(&field.attrs);
     let renamed = serde.split_once("rename = \"").and_then(|(_, rest)| rest.split('"').next());
@@ -207,7 +193,6 @@ fn field(field: &syn::Field, types: &Types, added: &[&str]) -> Result<Field> {
         name: if core == "from" || core == "to" { format!("{core}_node") } else { core.clone() },
         json: renamed.unwrap_or(&core).into(),
         flattened: serde.contains("flatten"),
-        added: added.contains(&core.as_str()),
         doc: doc(&field.attrs),
         r#type: types.value(Some(&field.ty))?,
         core,
@@ -222,24 +207,18 @@ mod tests {
     fn errors_describe_invalid_declarations() {
         let tree = Tree { root: concat!(env!("CARGO_MANIFEST_DIR"), "/..").into(), check: true };
         let parse = |items| parse(&tree, &format!("#![c_api_version = \"2\"] {items}"));
-        assert!(parse(r#"struct Status; /** A. */ #[since = "2"] fn a() -> Status {}"#).is_ok());
+        assert!(parse(r#"struct Status; /** A. */ fn a() -> Status {}"#).is_ok());
         for (items, message) in [
-            (r#"/** A. */ fn a() {}"#, "`a`: it needs #[since"),
-            (r#"/** A. */ #[since = "3"] fn a() {}"#, "at most `c_api_version`"),
-            (r#"#[since = "1"] fn a() {}"#, "doc comment"),
-            (r#"#[since(1)] fn a() {}"#, "write #[since = "),
+            (r#"fn a() {}"#, "doc comment"),
+            (r#"#[core(1)] fn a() {}"#, "write #[core = "),
             (r#"#[discard] fn a() {}"#, "unknown attribute `discard`"),
-            (r#"/** A. */ #[since = "1"] fn a(b: Blob) {}"#, "unknown type `Blob`"),
-            (r#"/** A. */ #[since = "1"] fn a(options: Timeout, b: Key) {}"#, "last argument"),
-            (
-                r#"/** A. */ #[since = "1"] fn a(b: Step, c: Key, options: Timeout) {}"#,
-                "must follow",
-            ),
-            (r#"/** A. */ #[since = "1"] #[kotlin_class = "B"] fn a() {}"#, "`kotlin_class`"),
-            (r#"/** A. */ #[since = "1"] fn a() -> Op<u64> {}"#, "leave out `Op`"),
-            (r#"/** A. */ #[since = "1"] fn a() {} /** A. */ #[since = "1"] fn a() {}"#, "twice"),
+            (r#"/** A. */ fn a(b: Blob) {}"#, "unknown type `Blob`"),
+            (r#"/** A. */ fn a(options: Timeout, b: Key) {}"#, "last argument"),
+            (r#"/** A. */ fn a(b: Step, c: Key, options: Timeout) {}"#, "must follow"),
+            (r#"/** A. */ #[kotlin_class = "B"] fn a() {}"#, "`kotlin_class`"),
+            (r#"/** A. */ fn a() -> Op<u64> {}"#, "leave out `Op`"),
+            (r#"/** A. */ fn a() {} /** A. */ fn a() {}"#, "twice"),
             ("struct Plan;", "add `struct PlannedMove;`"),
-            (r#"#[added = "error"] struct DeadJob;"#, "the last fields"),
             ("struct Missing;", "0 public structs"),
         ] {
             let error = parse(items).err().unwrap().to_string();

@@ -20,7 +20,8 @@ const HEAD: &str = "\
 /// Writes or checks the three files.
 pub fn emit(tree: &Tree) -> Result<()> {
     let header = generate(&tree.root.join("bindings/c"))?;
-    let (symbols, recorded) = (reference::symbols(&header), tree.read(SYMBOLS).unwrap_or_default());
+    let symbols = reference::symbols(&header);
+    let recorded = tree.read(SYMBOLS).unwrap_or_default();
     if let Some(lost) = recorded.lines().find(|old| !symbols.lines().any(|new| new == *old)) {
         return Err(format!(
             "`{lost}` is no longer exported; if it was never released, delete it from {SYMBOLS}"

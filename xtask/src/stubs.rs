@@ -51,17 +51,25 @@ fn docstrings(tree: &Tree) -> Result<BTreeMap<String, String>> {
 
 /// Adds a docstring to each class, and in place of the `...` of each function.
 pub fn document(tree: &Tree, stub: &str) -> Result<String> {
-    let (docstrings, mut output) = (docstrings(tree)?, String::new());
-    let (mut class, mut function, mut indent) = ("", "", "");
+    let docstrings = docstrings(tree)?;
+    let mut output = String::new();
+    let mut class = "";
+    let mut function = "";
+    let mut indent = "";
     for line in stub.lines() {
         let name = line.trim_start().split([' ', '(', ':']).nth(1).unwrap_or_default();
         let is_class = line.starts_with("class ");
         if is_class {
-            (class, function, indent) = (name, "", "    ");
+            class = name;
+            function = "";
+            indent = "    ";
         } else if line.starts_with("def ") {
-            (class, function, indent) = ("", name, "    ");
+            class = "";
+            function = name;
+            indent = "    ";
         } else if line.starts_with("    def ") {
-            (function, indent) = (name, "        ");
+            function = name;
+            indent = "        ";
         }
         let head = line.strip_suffix(" ...").or(is_class.then_some(line));
         output += &match head.zip(docstrings.get(&format!("{class}.{function}"))) {

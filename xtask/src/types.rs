@@ -64,9 +64,9 @@ impl Types {
     }
 
     /// Registers a record under both its binding name and its core name.
-    pub fn add_record(&mut self, name: &str, core: &str, uniffi: &str) {
+    pub fn add_record(&mut self, name: &str, core: &str) {
         let row = ["python", "rust", "uniffi", "kotlin", "swift", "record"]
-            .map(|key| (key.to_owned(), if key == "uniffi" { uniffi } else { name }.to_owned()));
+            .map(|key| (key.to_owned(), name.to_owned()));
         self.values.insert(core.into(), row.clone().into());
         self.values.insert(name.into(), row.into());
     }

@@ -85,7 +85,8 @@ fn tune_changes_only_the_given_settings() {
 #[test]
 fn unknown_node_is_not_found() {
     let (node, client) = node_and_client();
-    let (unknown_id, none) = (c"00000000000000ff".as_ptr(), ptr::null());
+    let unknown_id = c"00000000000000ff".as_ptr();
+    let none = ptr::null();
     let mut json = ptr::null_mut();
     for error in [
         distkv_client_leave(client, unknown_id, none),
@@ -122,8 +123,10 @@ fn the_last_node_can_neither_leave_nor_be_removed() {
 #[test]
 fn errors_name_the_invalid_argument() {
     let (node, client) = node_and_client();
-    let (text, none) = (c"00000000000000ff".as_ptr(), ptr::null::<distkv_options>());
-    let (mut json, mut departed) = (ptr::null_mut(), false);
+    let text = c"00000000000000ff".as_ptr();
+    let none = ptr::null::<distkv_options>();
+    let mut json = ptr::null_mut();
+    let mut departed = false;
     let out = &raw mut json;
     for (name, error) in [
         ("client", distkv_client_ring_json(ptr::null(), out)),
@@ -165,8 +168,10 @@ fn closed_handles_return_closed() {
     let (node, client) = node_and_client();
     ok(distkv_client_close(client));
     ok(distkv_node_close(node));
-    let (text, none) = (c"00000000000000ff".as_ptr(), ptr::null::<distkv_options>());
-    let (mut json, mut departed) = (ptr::null_mut(), true);
+    let text = c"00000000000000ff".as_ptr();
+    let none = ptr::null::<distkv_options>();
+    let mut json = ptr::null_mut();
+    let mut departed = true;
     for error in [
         distkv_client_ring_json(client, &raw mut json),
         distkv_client_plan_json(client, ptr::null(), ptr::null(), none, &raw mut json),

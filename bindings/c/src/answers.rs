@@ -37,6 +37,14 @@ impl distkv_answers {
         distkv_answers { writes: true, ..distkv_answers::new(results, Answer::Changed) }
     }
 
+    /// Fails if every key has. Only a call by partition can fail for some.
+    pub(crate) fn unless_all_failed(self) -> Result<distkv_answers> {
+        if self.results.iter().all(Result::is_err) {
+            self.check()?;
+        }
+        Ok(self)
+    }
+
     fn report(&self, error: &Error) -> Error {
         self.reported.store(true, Ordering::Relaxed);
         error.duplicate()
@@ -44,7 +52,9 @@ impl distkv_answers {
 
     fn check(&self) -> Result<()> {
         let mut results = self.results.iter().enumerate();
-        let Some((index, Err(error))) = results.find(|(_, it)| it.is_err()) else { return Ok(()) };
+        let Some((index, Err(error))) = results.find(|(_, result)| result.is_err()) else {
+            return Ok(());
+        };
         let error = self.report(error).with("index", index);
         let applied = |result: &Result<Answer>| match result {
             Ok(_) => true,
@@ -94,8 +104,8 @@ pub extern "C" fn distkv_answers_error(
     })
 }
 
-/// Fails unless every key was read or changed. A multi-key call returns NULL even if it has failed for all keys, so
-/// call this or distkv_answers_error afterwards. Since API version 14.
+/// Fails unless every key was read or changed. Only a call with distkv_options_set_by_partition can succeed for
+/// some keys and fail for others; it then returns NULL, so call this or distkv_answers_error afterwards.
 ///
 /// @return NULL, or a new error for the first failed result. If other writes may have been applied, it says so, and a
 /// retryable one becomes DISTKV_TIMEOUT. DISTKV_INVALID_ARGUMENT if `answers` is NULL. Thread-safe.
@@ -269,8 +279,8 @@ mod tests {
             assert_eq!((ignored, answers.has_ignored_failure()), (checked != DISTKV_OK, false));
             checked
         };
-        let (put, full) =
-            (Changed::Put { revision: 1 }, || Error::new(Kind::StorageFull, "on purpose"));
+        let put = Changed::Put { revision: 1 };
+        let full = || Error::new(Kind::StorageFull, "on purpose");
         assert_eq!(check(distkv_answers::of_writes(vec![Ok(put)])), DISTKV_OK);
         assert_eq!(check(distkv_answers::of_writes(vec![Err(full())])), DISTKV_STORAGE_FULL);
         assert_eq!(check(distkv_answers::of_writes(vec![Err(full()), Ok(put)])), DISTKV_TIMEOUT);

@@ -12,7 +12,7 @@ use crate::future::distkv_future;
 use crate::options::{assign, distkv_options, get_or_default};
 use crate::{bytes, convert, guard};
 
-/// Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
+/// Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -24,7 +24,7 @@ pub extern "C" fn distkv_options_set_backup_rate(
 }
 
 /// Restore: new revisions and fencing tokens are higher than this, and always higher than those of the backup.
-/// Default: 0. Since API version 6.
+/// Default: 0.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -35,9 +35,21 @@ pub extern "C" fn distkv_options_set_revision_floor(
     assign(options, |options| options.revision_floor = revision)
 }
 
+/// Restore: whether to restore the backup's access tokens, including any that have been revoked since, or to leave
+/// them out. There is no default: until this is set, a backup that has tokens is refused.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_keep_tokens(
+    options: *mut distkv_options,
+    keep_tokens: bool,
+) -> *mut distkv_error {
+    assign(options, |options| options.keep_tokens = Some(keep_tokens))
+}
+
 /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
 /// start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and
-/// synced. Since API version 6.
+/// synced.
 ///
 /// @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
 /// @param options The backup rate and the timeout of each request, NULL for the defaults. Read during the call
@@ -48,7 +60,7 @@ pub extern "C" fn distkv_options_set_revision_floor(
 ///                failure. Free it with distkv_bytes_free. May be NULL.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be created, is being written, or exists and is not
 /// a backup), DISTKV_PERMISSION_DENIED (no role `admin` or `distkv:backup`), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT,
-/// DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (a node runs an older version), DISTKV_CLOSED, DISTKV_FORKED,
+/// DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED,
 /// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_backup(
@@ -60,7 +72,7 @@ pub extern "C" fn distkv_client_backup(
     wait(json, &|| backup(client, path, options))
 }
 
-/// Asynchronous form of distkv_client_backup, with the same arguments. Since API version 6.
+/// Asynchronous form of distkv_client_backup, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -72,7 +84,7 @@ pub extern "C" fn distkv_client_backup_async(
     begin(&|| backup(client, path, options))
 }
 
-/// Reads a backup file completely and checks it. Needs no node. Since API version 6.
+/// Reads a backup file completely and checks it. Needs no node.
 ///
 /// @param path The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
 /// @param json Receives a summary, as in distkv_client_backup. May be NULL.
@@ -87,7 +99,7 @@ pub extern "C" fn distkv_verify_backup(
     wait(json, &|| verify(path))
 }
 
-/// Asynchronous form of distkv_verify_backup, with the same arguments. Since API version 6.
+/// Asynchronous form of distkv_verify_backup, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -97,15 +109,15 @@ pub extern "C" fn distkv_verify_backup_async(path: *const c_char) -> *mut distkv
 
 /// Restores a backup file into a running cluster that has never been written to. The cluster may be in memory.
 /// The file is verified first. Other calls fail with DISTKV_UNAVAILABLE until the restore is complete; after an
-/// interruption, call this again. Since API version 6.
+/// interruption, call this again.
 ///
 /// @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
-/// @param options The revision floor and the timeout of each request, NULL for the defaults. Read during the
-///                call only.
+/// @param options The revision floor, whether to keep tokens, and the timeout of each request. NULL for the
+///                defaults. Read during the call only.
 /// @param json    Receives a summary, as in distkv_client_backup. May be NULL.
 /// @return As distkv_verify_backup and distkv_client_put; DISTKV_INVALID_ARGUMENT also if the cluster has been
-/// written to or has fewer partitions than the backup; DISTKV_PERMISSION_DENIED unless the caller is an
-/// administrator; DISTKV_UNSUPPORTED below feature level 5. Thread-safe.
+/// written to; DISTKV_PERMISSION_DENIED unless the caller is an
+/// administrator. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_restore(
     client: *const distkv_client,
@@ -116,7 +128,7 @@ pub extern "C" fn distkv_client_restore(
     wait(json, &|| restore_cluster(client, path, options))
 }
 
-/// Asynchronous form of distkv_client_restore, with the same arguments. Since API version 6.
+/// Asynchronous form of distkv_client_restore, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -129,11 +141,11 @@ pub extern "C" fn distkv_client_restore_async(
 }
 
 /// Restores a backup file into a data directory. A node started on it is the first of a new cluster, which
-/// others join. On failure or cancellation, what was written is removed. Since API version 6.
+/// others join. On failure or cancellation, what was written is removed.
 ///
 /// @param path     The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
 /// @param data_dir The directory to create. NUL-terminated; need not be UTF-8. Borrowed for the call.
-/// @param options  The revision floor, the partitions (default and minimum: the backup's) and the replication
+/// @param options  The revision floor, whether to keep tokens, the partitions (default: the backup's) and the replication
 ///                 factor (default: the backup's). NULL for the defaults. Read during the call only.
 /// @param json     Receives a summary, as in distkv_client_backup. May be NULL.
 /// @return As distkv_verify_backup; DISTKV_INVALID_ARGUMENT also if the directory is in use or holds a node's
@@ -148,7 +160,7 @@ pub extern "C" fn distkv_restore(
     wait(json, &|| restore_directory(path, data_dir, options))
 }
 
-/// Asynchronous form of distkv_restore, with the same arguments. Since API version 6.
+/// Asynchronous form of distkv_restore, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -209,13 +221,14 @@ fn restore_directory(
 ) -> Result<Op<BackupInfo>> {
     let node = distkv_options::for_node(options)?;
     let mut restore = restore_options(options);
-    restore.partitions = node.config.founding.partitions;
-    restore.replication_factor = node.config.founding.replication_factor;
+    restore.partitions = node.founding.partitions;
+    restore.replication_factor = node.founding.replication_factor;
     Ok(api::restore(bytes::path(path, "path")?, bytes::path(data_dir, "data_dir")?, restore))
 }
 
 fn restore_options(options: *const distkv_options) -> RestoreOptions {
     let mut restore = RestoreOptions::default();
     restore.revision_floor = get_or_default(options, |options| options.revision_floor);
+    restore.choose_tokens(get_or_default(options, |options| options.keep_tokens));
     restore
 }

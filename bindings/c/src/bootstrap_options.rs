@@ -5,7 +5,7 @@ use crate::error::distkv_error;
 use crate::options::{distkv_options, set};
 
 /// Node: create a cluster once this many nodes are up, every address to join answers, and none belongs to a
-/// cluster. Give all nodes the same value and addresses. Default: not set. Since API version 2.
+/// cluster. Give all nodes the same value and addresses. Default: not set.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -28,7 +28,7 @@ pub extern "C" fn distkv_options_set_bootstrap(
 }
 
 /// Node: the number of partitions at bootstrap, a power of two from 1 to 4096. Setting it turns automatic splits
-/// off in a new cluster. Default: 8 for a new cluster, otherwise the cluster's value.
+/// off in a new cluster. Default: auto for a new cluster, otherwise the cluster's value.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -63,8 +63,7 @@ pub extern "C" fn distkv_options_set_vnodes(
     set(options, |options| options.settings.set("vnodes", vnodes))
 }
 
-/// Node: the feature level of a new cluster; a lower one lets older versions join. Default: the highest
-/// supported. Since API version 2.
+/// Node: the feature level of a new cluster. 19 by default; 18 admits nodes of 0.4.0.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]

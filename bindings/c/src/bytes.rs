@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn array_copy_enforces_limits() {
-        let (one, four) = (distkv_slice::borrowed(b"1"), distkv_slice::borrowed(b"four"));
+        let one = distkv_slice::borrowed(b"1");
+        let four = distkv_slice::borrowed(b"four");
         let empty = distkv_slice::empty();
         assert_eq!(KEYS.copy([one, empty, four].as_ptr(), 3).unwrap(), ["1", "", "four"]);
         assert_eq!(KEYS.copy([four, four].as_ptr(), 2).unwrap(), ["four", "four"]);

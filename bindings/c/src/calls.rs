@@ -16,15 +16,14 @@ use crate::{bytes, convert, guard};
 /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
 /// the new value. An absent key counts as 0.
 ///
-/// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is set
-/// only if the key has no expiry yet, so later increments do not extend it.
+/// By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet, so
+/// later increments do not extend it.
 ///
-/// DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
-/// feature level 3. Since API version 4.
+/// DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows.
 ///
 /// @param key 1 byte to 16 KiB. Borrowed for the call.
-/// @param options Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
-/// Read during the call only.
+/// @param options Call options (timeout, ttl or keep_ttl), NULL for the client's defaults. Read during the call
+/// only.
 /// @param value Receives the result, 0 on failure. May be NULL.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
@@ -40,12 +39,12 @@ pub extern "C" fn distkv_client_increment(
         let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
         let ttl = distkv_options::ttl_options(options)?;
         let options = distkv_options::for_call(options);
-        Ok(client.increment_with(key, by, ttl, options))
+        Ok(client.increment(key, by, api::UpdateOptions { call: options, ttl }))
     };
     guard::scalar_output(value, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_client_increment, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -60,13 +59,13 @@ pub extern "C" fn distkv_client_increment_async(
         let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
         let ttl = distkv_options::ttl_options(options)?;
         let options = distkv_options::for_call(options);
-        Ok(client.increment_with(key, by, ttl, options))
+        Ok(client.increment(key, by, api::UpdateOptions { call: options, ttl }))
     };
     distkv_future::begin(start, Ok)
 }
 
 /// Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a
-/// single point in time, and the timeout applies to each page. Since API version 4.
+/// single point in time, and the timeout applies to each page.
 ///
 /// @param prefix At most 16 KiB. Borrowed for the call.
 /// @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
@@ -93,7 +92,7 @@ pub extern "C" fn distkv_client_count(
     })
 }
 
-/// Asynchronous form of distkv_client_count, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_client_count, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -114,8 +113,9 @@ pub extern "C" fn distkv_client_count_async(
 /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
 /// deleted. The timeout applies to each page.
 ///
-/// An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. That
-/// includes held locks, with a warning. Since API version 4.
+/// It leaves the keys of locks, elections and queues, unless the prefix starts with `_locks/`, `_elections/` or
+/// `_queues/`. An empty prefix deletes all other keys, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all`
+/// is set.
 ///
 /// @param prefix At most 16 KiB. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -138,7 +138,7 @@ pub extern "C" fn distkv_client_delete_prefix(
     guard::scalar_output(count, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_client_delete_prefix, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -157,10 +157,10 @@ pub extern "C" fn distkv_client_delete_prefix_async(
     distkv_future::begin(start, |count| Ok(Count(count)))
 }
 
-/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-/// atomic. The timeout applies to each page.
+/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves those
+/// of queues unless the prefix starts with `_queues/`. It is not atomic. The timeout applies to each page.
 ///
-/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 10.
+/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set.
 ///
 /// @param prefix At most 16 KiB. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -183,7 +183,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks(
     guard::scalar_output(count, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments. Since API version 10.
+/// Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -205,7 +205,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_async(
 /// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It is
 /// not atomic. The timeout applies to each page.
 ///
-/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 13.
+/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set.
 ///
 /// @param prefix At most 16 KiB. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -228,7 +228,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_and_jobs(
     guard::scalar_output(count, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -252,8 +252,7 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_and_jobs_async(
 /// transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
 /// administrators only.
 ///
-/// DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule; DISTKV_UNSUPPORTED below
-/// feature level 9. Since API version 11.
+/// DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule.
 ///
 /// @param prefix 1 to 256 bytes. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -274,7 +273,7 @@ pub extern "C" fn distkv_client_colocate(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_colocate, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_colocate, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -293,7 +292,7 @@ pub extern "C" fn distkv_client_colocate_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Returns the rules that distkv_client_colocate has declared, oldest first. Since API version 11.
+/// Returns the rules that distkv_client_colocate has declared, oldest first.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, [{"prefix": [byte values], "segments"}] (later versions may add
@@ -313,7 +312,7 @@ pub extern "C" fn distkv_client_colocations_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_colocations_json, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_colocations_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -331,8 +330,7 @@ pub extern "C" fn distkv_client_colocations_json_async(
 
 /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
 ///
-/// DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes; DISTKV_UNSUPPORTED below
-/// feature level 9. Since API version 11.
+/// DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param value Any bytes. Borrowed for the call.
@@ -361,7 +359,7 @@ pub extern "C" fn distkv_client_enqueue(
     guard::optional_bytes_output(id, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_enqueue, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_enqueue, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -385,8 +383,7 @@ pub extern "C" fn distkv_client_enqueue_async(
 
 /// Adds jobs to a queue atomically and in order, and returns their ids.
 ///
-/// DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does. Since API
-/// version 13.
+/// DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param values An array of `count` values; may be NULL if that is 0. Borrowed for the call.
@@ -416,7 +413,7 @@ pub extern "C" fn distkv_client_enqueue_many(
     guard::optional_bytes_output(ids, || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_enqueue_many, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_enqueue_many, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -444,7 +441,7 @@ pub extern "C" fn distkv_client_enqueue_many_async(
 /// is done.
 ///
 /// DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
-/// distkv_client_enqueue does. Since API version 13.
+/// distkv_client_enqueue does.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param value Any bytes. Borrowed for the call.
@@ -479,7 +476,7 @@ pub extern "C" fn distkv_client_enqueue_once(
     guard::optional_bytes_output(id, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_enqueue_once, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_enqueue_once, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -505,7 +502,7 @@ pub extern "C" fn distkv_client_enqueue_once_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Lists the queues that have jobs, sorted by name. The timeout applies to each request. Since API version 13.
+/// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, [{"name": [byte values], "stats": {"ready", "delayed", "claimed",
@@ -526,7 +523,7 @@ pub extern "C" fn distkv_client_queues_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_queues_json, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_queues_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -542,7 +539,7 @@ pub extern "C" fn distkv_client_queues_json_async(
     distkv_future::begin(start, convert::json)
 }
 
-/// Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
+/// Counts the jobs of a queue, at a cost that does not depend on their number.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -565,7 +562,7 @@ pub extern "C" fn distkv_client_queue_stats_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_queue_stats_json, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_queue_stats_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -584,7 +581,7 @@ pub extern "C" fn distkv_client_queue_stats_json_async(
 }
 
 /// Returns the oldest `limit` jobs of a queue's dead-letter list. DISTKV_INVALID_ARGUMENT for a limit above
-/// 1,000. Since API version 11.
+/// 1,000.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -609,7 +606,7 @@ pub extern "C" fn distkv_client_dead_jobs_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_dead_jobs_json, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_dead_jobs_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -629,7 +626,7 @@ pub extern "C" fn distkv_client_dead_jobs_json_async(
 }
 
 /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
-/// that list. Since API version 11.
+/// that list.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
@@ -655,7 +652,7 @@ pub extern "C" fn distkv_client_requeue_job(
     guard::scalar_output(existed, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_requeue_job, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_requeue_job, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -677,7 +674,6 @@ pub extern "C" fn distkv_client_requeue_job_async(
 }
 
 /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
-/// Since API version 13.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -699,7 +695,7 @@ pub extern "C" fn distkv_client_requeue_dead_jobs(
     guard::scalar_output(count, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -717,8 +713,7 @@ pub extern "C" fn distkv_client_requeue_dead_jobs_async(
     distkv_future::begin(start, |count| Ok(Count(count)))
 }
 
-/// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version
-/// 11.
+/// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
@@ -744,7 +739,7 @@ pub extern "C" fn distkv_client_delete_job(
     guard::scalar_output(existed, || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_delete_job, with the same arguments. Since API version 11.
+/// Asynchronous form of distkv_client_delete_job, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -834,8 +829,6 @@ pub extern "C" fn distkv_client_members_json_async(
 
 /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
 ///
-/// DISTKV_UNSUPPORTED if that node is too old to report them.
-///
 /// @param json Receives the result as JSON, {"epoch", "partitions", "replication_factor", "nodes": [{"id",
 /// "address", "state", "weight", "zone", "replicas", "leaders", "bytes", "target"}], "moves": [{"partition",
 /// "from", "to", "bytes", "sent"}], "tuning": {"moves_per_node", "move_rate", "paused", "dead_node_timeout_ms",
@@ -872,7 +865,7 @@ pub extern "C" fn distkv_client_ring_json_async(
 /// nothing. The first added node is called "new-1".
 ///
 /// DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT for a weight out of range, or if no node would
-/// remain; DISTKV_UNSUPPORTED if the responding node is too old.
+/// remain.
 ///
 /// @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
 /// Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
@@ -926,7 +919,7 @@ pub extern "C" fn distkv_client_plan_json_async(
 /// the drain continues.
 ///
 /// DISTKV_INVALID_ARGUMENT for a thin client, or if the node is not ephemeral; DISTKV_TIMEOUT, with the reason,
-/// if data remains; DISTKV_UNAVAILABLE if it is the last member. Since API version 14.
+/// if data remains; DISTKV_UNAVAILABLE if it is the last member.
 ///
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
@@ -938,7 +931,7 @@ pub extern "C" fn distkv_client_drain(client: *const distkv_client) -> *mut dist
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_drain, with the same arguments. Since API version 14.
+/// Asynchronous form of distkv_client_drain, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -994,7 +987,7 @@ pub extern "C" fn distkv_client_leave_async(
 /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does
 /// nothing if it is not leaving.
 ///
-/// DISTKV_NOT_FOUND if it has already left; DISTKV_UNSUPPORTED below feature level 11. Since API version 12.
+/// DISTKV_NOT_FOUND if it has already left.
 ///
 /// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1014,7 +1007,7 @@ pub extern "C" fn distkv_client_cancel_leave(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_cancel_leave, with the same arguments. Since API version 12.
+/// Asynchronous form of distkv_client_cancel_leave, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1166,7 +1159,7 @@ pub extern "C" fn distkv_client_tune_async(
 
 /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
 /// answers and every replica is up to date. To get an error otherwise, call distkv_client_health. A successful
-/// call only means that the check ran. It passed if the JSON is "[]". Since API version 9.
+/// call only means that the check ran. It passed if the JSON is "[]".
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
@@ -1186,7 +1179,7 @@ pub extern "C" fn distkv_client_health_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_health_json, with the same arguments. Since API version 9.
+/// Asynchronous form of distkv_client_health_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1205,7 +1198,7 @@ pub extern "C" fn distkv_client_health_json_async(
 /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not
 /// count.
 ///
-/// DISTKV_UNAVAILABLE, with the problems in its message, if it is not. Since API version 13.
+/// DISTKV_UNAVAILABLE, with the problems in its message, if it is not.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -1222,7 +1215,7 @@ pub extern "C" fn distkv_client_health(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_health, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_health, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1239,7 +1232,7 @@ pub extern "C" fn distkv_client_health_async(
 }
 
 /// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
-/// certificate. The cluster is healthy only if there are no problems. Since API version 13.
+/// certificate. The cluster is healthy only if there are no problems.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms",
@@ -1260,7 +1253,7 @@ pub extern "C" fn distkv_client_health_report_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_health_report_json, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_health_report_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1281,7 +1274,7 @@ pub extern "C" fn distkv_client_health_report_json_async(
 /// their only relay. To get an error otherwise, call distkv_client_ok_to_stop.
 ///
 /// DISTKV_NOT_FOUND for an unknown id. A successful call only means that the check ran. It passed if the JSON is
-/// "[]". Since API version 9.
+/// "[]".
 ///
 /// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1304,7 +1297,7 @@ pub extern "C" fn distkv_client_ok_to_stop_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments. Since API version 9.
+/// Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1326,7 +1319,7 @@ pub extern "C" fn distkv_client_ok_to_stop_json_async(
 /// quorum without it, and no two members depend on it as their only relay.
 ///
 /// DISTKV_UNAVAILABLE, with the reasons in its message, if it must not be stopped; DISTKV_NOT_FOUND for an
-/// unknown id. Since API version 13.
+/// unknown id.
 ///
 /// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1346,7 +1339,7 @@ pub extern "C" fn distkv_client_ok_to_stop(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_ok_to_stop, with the same arguments. Since API version 13.
+/// Asynchronous form of distkv_client_ok_to_stop, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1365,7 +1358,6 @@ pub extern "C" fn distkv_client_ok_to_stop_async(
 }
 
 /// Returns the cluster's feature level, and the highest level that each member supports. For administrators only.
-/// Since API version 9.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, {"level", "members": [{"id", "address", "supported"}]} (later
@@ -1385,7 +1377,7 @@ pub extern "C" fn distkv_client_upgrade_status_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_upgrade_status_json, with the same arguments. Since API version 9.
+/// Asynchronous form of distkv_client_upgrade_status_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1404,8 +1396,7 @@ pub extern "C" fn distkv_client_upgrade_status_json_async(
 /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
 /// open the data. Calling it again changes nothing.
 ///
-/// DISTKV_INVALID_ARGUMENT while a member runs an older version; DISTKV_UNAVAILABLE while one is down. Since API
-/// version 2.
+/// DISTKV_INVALID_ARGUMENT while a member runs an older version; DISTKV_UNAVAILABLE while one is down.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -1422,7 +1413,7 @@ pub extern "C" fn distkv_client_finalize_upgrade(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_finalize_upgrade, with the same arguments. Since API version 2.
+/// Asynchronous form of distkv_client_finalize_upgrade, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1440,8 +1431,6 @@ pub extern "C" fn distkv_client_finalize_upgrade_async(
 
 /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
 /// stage is "waiting", "copying" or "finishing".
-///
-/// DISTKV_UNSUPPORTED if the responding node is too old to split. Since API version 8.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, {"roots", "settings": {"replication_factor", "auto_split",
@@ -1464,7 +1453,7 @@ pub extern "C" fn distkv_client_scaling_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
+/// Asynchronous form of distkv_client_scaling_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1484,8 +1473,7 @@ pub extern "C" fn distkv_client_scaling_json_async(
 /// to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
 /// distkv_client_ring_json shows progress.
 ///
-/// DISTKV_INVALID_ARGUMENT for a setting out of range; DISTKV_UNSUPPORTED below feature level 6. Since API
-/// version 8.
+/// DISTKV_INVALID_ARGUMENT for a setting out of range.
 ///
 /// @note Give the settings with distkv_options_set_target_replication_factor, _auto_split and _split_size.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1508,7 +1496,7 @@ pub extern "C" fn distkv_client_rescale(
     guard::optional_bytes_output(json, || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
+/// Asynchronous form of distkv_client_rescale, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1528,8 +1516,7 @@ pub extern "C" fn distkv_client_rescale_async(
 /// Splits a partition in two. Returns once the request is committed; distkv_client_scaling_json shows progress.
 /// Does nothing if the partition has split already. Partitions cannot be merged.
 ///
-/// DISTKV_NOT_FOUND if there is no such partition; DISTKV_INVALID_ARGUMENT if it cannot be split further;
-/// DISTKV_UNSUPPORTED below feature level 6. Since API version 8.
+/// DISTKV_NOT_FOUND if there is no such partition; DISTKV_INVALID_ARGUMENT if it cannot be split further.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
@@ -1548,7 +1535,7 @@ pub extern "C" fn distkv_client_split(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_split, with the same arguments. Since API version 8.
+/// Asynchronous form of distkv_client_split, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1567,8 +1554,7 @@ pub extern "C" fn distkv_client_split_async(
 }
 
 /// Like distkv_client_plan_json, but also assumes the given settings of distkv_client_rescale, and lists the
-/// splits that precede the moves. Changes nothing. A split's reason is "requested", "size" or "nodes". Since API
-/// version 8.
+/// splits that precede the moves. Changes nothing. A split's reason is "requested", "size" or "nodes".
 ///
 /// @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
 /// Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
@@ -1599,7 +1585,7 @@ pub extern "C" fn distkv_client_plan_scaling_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
+/// Asynchronous form of distkv_client_plan_scaling_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1624,8 +1610,8 @@ pub extern "C" fn distkv_client_plan_scaling_json_async(
 /// digits and "-_.@:".
 ///
 /// All changes to users, roles and tokens fail with DISTKV_PERMISSION_DENIED unless the caller is an
-/// administrator, with DISTKV_INVALID_ARGUMENT for a malformed or built-in name, with DISTKV_TOO_LARGE at the
-/// limit of the policy's size, and with DISTKV_UNSUPPORTED before an upgrade is finalized. Since API version 3.
+/// administrator, with DISTKV_INVALID_ARGUMENT for a malformed or built-in name, and with DISTKV_TOO_LARGE at the
+/// limit of the policy's size.
 ///
 /// @param user NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1645,7 +1631,7 @@ pub extern "C" fn distkv_client_add_user(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_add_user, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_add_user, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1663,7 +1649,7 @@ pub extern "C" fn distkv_client_add_user_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Removes a user and its tokens. DISTKV_NOT_FOUND if there is no such user. Since API version 3.
+/// Removes a user and its tokens. DISTKV_NOT_FOUND if there is no such user.
 ///
 /// @param user NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1683,7 +1669,7 @@ pub extern "C" fn distkv_client_remove_user(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_remove_user, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_remove_user, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1701,7 +1687,7 @@ pub extern "C" fn distkv_client_remove_user_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Creates a role without grants. Succeeds if it exists. Since API version 3.
+/// Creates a role without grants. Succeeds if it exists.
 ///
 /// @param role NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1721,7 +1707,7 @@ pub extern "C" fn distkv_client_add_role(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_add_role, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_add_role, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1739,7 +1725,7 @@ pub extern "C" fn distkv_client_add_role_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Removes a role, from its users too. DISTKV_NOT_FOUND if there is no such role. Since API version 3.
+/// Removes a role, from its users too. DISTKV_NOT_FOUND if there is no such role.
 ///
 /// @param role NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1759,7 +1745,7 @@ pub extern "C" fn distkv_client_remove_role(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_remove_role, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_remove_role, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1778,7 +1764,7 @@ pub extern "C" fn distkv_client_remove_role_async(
 }
 
 /// Gives a role to a user. The built-in role "admin" allows everything. DISTKV_NOT_FOUND if either does not
-/// exist. Since API version 3.
+/// exist.
 ///
 /// @param user NUL-terminated. Borrowed for the call.
 /// @param role NUL-terminated. Borrowed for the call.
@@ -1801,7 +1787,7 @@ pub extern "C" fn distkv_client_grant_role(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_grant_role, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_grant_role, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1821,8 +1807,7 @@ pub extern "C" fn distkv_client_grant_role_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Takes a role from a user. DISTKV_NOT_FOUND if there is no such user, or it does not have the role. Since API
-/// version 3.
+/// Takes a role from a user. DISTKV_NOT_FOUND if there is no such user, or it does not have the role.
 ///
 /// @param user NUL-terminated. Borrowed for the call.
 /// @param role NUL-terminated. Borrowed for the call.
@@ -1845,7 +1830,7 @@ pub extern "C" fn distkv_client_revoke_role(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_revoke_role, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_revoke_role, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1866,7 +1851,7 @@ pub extern "C" fn distkv_client_revoke_role_async(
 }
 
 /// Sets a role's permission on the keys with a prefix. An empty prefix covers all keys. DISTKV_NOT_FOUND if there
-/// is no such role. Since API version 3.
+/// is no such role.
 ///
 /// @param role NUL-terminated. Borrowed for the call.
 /// @param prefix At most 16 KiB. Borrowed for the call.
@@ -1895,7 +1880,7 @@ pub extern "C" fn distkv_client_grant_prefix(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_grant_prefix, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_grant_prefix, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1920,8 +1905,7 @@ pub extern "C" fn distkv_client_grant_prefix_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Removes a role's grant on exactly this prefix. DISTKV_NOT_FOUND if there is no such role or grant. Since API
-/// version 3.
+/// Removes a role's grant on exactly this prefix. DISTKV_NOT_FOUND if there is no such role or grant.
 ///
 /// @param role NUL-terminated. Borrowed for the call.
 /// @param prefix At most 16 KiB. Borrowed for the call.
@@ -1947,7 +1931,7 @@ pub extern "C" fn distkv_client_revoke_prefix(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_revoke_prefix, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_revoke_prefix, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -1971,7 +1955,7 @@ pub extern "C" fn distkv_client_revoke_prefix_async(
 }
 
 /// Returns a new token for a user. Only its hash is stored, so it cannot be shown again. DISTKV_NOT_FOUND if
-/// there is no such user. Since API version 3.
+/// there is no such user.
 ///
 /// @param user NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -1994,7 +1978,7 @@ pub extern "C" fn distkv_client_create_token(
     guard::bytes_output(token, "token", || guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_create_token, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_create_token, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -2013,7 +1997,7 @@ pub extern "C" fn distkv_client_create_token_async(
 }
 
 /// Revokes the token "dkv_ID_SECRET", given its ID from distkv_client_access_list_json or the whole token.
-/// DISTKV_NOT_FOUND if there is no such token. Since API version 3.
+/// DISTKV_NOT_FOUND if there is no such token.
 ///
 /// @param id NUL-terminated. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2033,7 +2017,7 @@ pub extern "C" fn distkv_client_revoke_token(
     guard::call(|| guard::wait(start))
 }
 
-/// Asynchronous form of distkv_client_revoke_token, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_revoke_token, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -2051,7 +2035,7 @@ pub extern "C" fn distkv_client_revoke_token_async(
     distkv_future::begin(start, Ok)
 }
 
-/// Returns all users and roles. Tokens are listed by id. For administrators only. Since API version 3.
+/// Returns all users and roles. Tokens are listed by id. For administrators only.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, {"users": [{"name", "roles", "tokens"}], "roles": [{"name", "grants":
@@ -2072,7 +2056,7 @@ pub extern "C" fn distkv_client_access_list_json(
     guard::bytes_output(json, "json", || convert::json(guard::wait(start)?))
 }
 
-/// Asynchronous form of distkv_client_access_list_json, with the same arguments. Since API version 3.
+/// Asynchronous form of distkv_client_access_list_json, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]

@@ -4,7 +4,7 @@
 use std::ffi::c_char;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
-use kvcore::api::{Client, Entry, Node, Op, Result, Revision, may_wait};
+use kvcore::api::{Client, DeleteOptions, Entry, Node, Op, PutOptions, Result, Revision, may_wait};
 
 use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::error::distkv_error;
@@ -106,8 +106,8 @@ pub extern "C" fn distkv_future_get_client(
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
 /// DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
 /// DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL. Nothing is written with DISTKV_CONFLICT (the key does
-/// not have the revision if_revision, or the lock of the fence is lost), DISTKV_NOT_FOUND (the lease has ended) and
-/// DISTKV_UNSUPPORTED (a TTL, lease or fence below feature level 4). Thread-safe.
+/// not have the revision if_revision, or the lock of the fence is lost) and DISTKV_NOT_FOUND (the lease has ended).
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put(
     client: *const distkv_client,
@@ -142,8 +142,13 @@ fn put(
     let client = distkv_client::get(client)?;
     let key = bytes::copy(key, "key", KEY_BYTES)?;
     let value = bytes::copy(value, "value", VALUE_BYTES)?;
-    let (expiry, fence) = (distkv_options::expiry(options)?, distkv_options::fence(options)?);
-    Ok(client.put_with(key, value, expiry, fence, distkv_options::for_call(options)))
+    let expiry = distkv_options::expiry(options)?;
+    let fence = distkv_options::fence(options)?;
+    Ok(client.put(
+        key,
+        value,
+        PutOptions { call: distkv_options::for_call(options), expiry, fence },
+    ))
 }
 
 /// Reads the value of a key. By default the read is linearizable: it sees every write acknowledged before the
@@ -231,7 +236,13 @@ fn delete(
 ) -> Result<Op<bool>> {
     let client = distkv_client::get(client)?;
     let key = bytes::copy(key, "key", KEY_BYTES)?;
-    Ok(client.delete_with(key, distkv_options::fence(options)?, distkv_options::for_call(options)))
+    Ok(client.delete(
+        key,
+        DeleteOptions {
+            call: distkv_options::for_call(options),
+            fence: distkv_options::fence(options)?,
+        },
+    ))
 }
 
 /// Closes a client: calls in flight end with DISTKV_CLOSED or DISTKV_CANCELLED, later ones on this handle return
@@ -242,7 +253,8 @@ fn delete(
 /// Only a client from distkv_client_open_store also closes its node, and returns the result of distkv_node_close.
 /// Inside a callback it stays open and returns DISTKV_WOULD_DEADLOCK.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, or in the last process of a shared store the result of
+/// distkv_node_close. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut distkv_error {
     guard::call(|| {
@@ -250,7 +262,7 @@ pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut dist
             if handle.node.is_some() {
                 may_wait()?;
             }
-            handle.client.close_callback_safe(close)?;
+            handle.client.close_callback_safe(|client| client.try_close())?;
             handle.node.as_ref().map_or(Ok(()), |node| node.close(|node| node.close()))
         })
     })
@@ -261,15 +273,18 @@ pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut dist
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_free(client: *mut distkv_client) {
     handles::free(client, |handle| {
-        handle.client.destroy(close);
+        handle.client.destroy(|client| {
+            client.close();
+            Ok(())
+        });
         if let Some(node) = handle.node {
-            node.destroy(|node| node.close());
+            node.destroy(close_or_warn);
         }
     });
 }
 
-fn close(client: Client) -> Result<()> {
-    client.close();
+pub(crate) fn close_or_warn(node: Node) -> Result<()> {
+    node.close_or_warn();
     Ok(())
 }
 

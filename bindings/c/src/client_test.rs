@@ -18,8 +18,12 @@ fn get_into(client: *const distkv_client, value: *mut *mut distkv_bytes) -> *mut
 }
 
 fn get(client: *const distkv_client, key: &str) -> (bool, Option<Vec<u8>>, u64) {
-    let (mut found, mut value, mut revision) = (false, ptr::null_mut(), 0);
-    let (found_ptr, value_ptr, revision_ptr) = (&raw mut found, &raw mut value, &raw mut revision);
+    let mut found = false;
+    let mut value = ptr::null_mut();
+    let mut revision = 0;
+    let found_ptr = &raw mut found;
+    let value_ptr = &raw mut value;
+    let revision_ptr = &raw mut revision;
     ok(distkv_client_get(client, slice(key), ptr::null(), found_ptr, value_ptr, revision_ptr));
     (found, handles::from_raw(value).map(|value| value.0.to_vec()), revision)
 }

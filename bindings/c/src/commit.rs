@@ -4,7 +4,7 @@
 use std::ptr;
 
 use kvcore::api::limits::KEY_BYTES;
-use kvcore::api::{Changed, Check, Op, Result};
+use kvcore::api::{Changed, Check, CommitOptions, Op, Result};
 
 use crate::answers::{Answer, distkv_answers};
 use crate::bytes::distkv_slice;
@@ -20,13 +20,13 @@ use crate::{bytes, call_options, guard, handles, unwind};
 /// frees it with distkv_checks_free; it depends on no other handle. Only one thread may modify it at a time.
 pub struct distkv_checks(Result<Vec<Check>>);
 
-/// Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe. Since API version 4.
+/// Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_new() -> *mut distkv_checks {
     unwind::catch_or(ptr::null_mut(), || handles::into_raw(distkv_checks(Ok(Vec::new()))))
 }
 
-/// Adds a check that a key has a revision. Since API version 4.
+/// Adds a check that a key has a revision.
 ///
 /// @param key      1 byte to 16 KiB. Copied.
 /// @param revision The expected revision; 0 for an absent key.
@@ -41,7 +41,7 @@ pub extern "C" fn distkv_checks_revision(
     add(checks, || Ok(Check::revision(bytes::copy(key, "key", KEY_BYTES)?, revision)))
 }
 
-/// Adds a check that a key is absent. Since API version 4.
+/// Adds a check that a key is absent.
 ///
 /// @param key 1 byte to 16 KiB. Copied.
 /// @return As distkv_checks_revision.
@@ -53,8 +53,7 @@ pub extern "C" fn distkv_checks_absent(
     add(checks, || Ok(Check::absent(bytes::copy(key, "key", KEY_BYTES)?)))
 }
 
-/// Adds a check that a range holds no keys except those that revision checks of the same commit name. Since API
-/// version 4.
+/// Adds a check that a range holds no keys except those that revision checks of the same commit name.
 ///
 /// @param start Inclusive, at most 16 KiB, empty for unbounded. Copied.
 /// @param end   Exclusive, at most 16 KiB, empty for unbounded. Copied.
@@ -70,7 +69,7 @@ pub extern "C" fn distkv_checks_range(
     })
 }
 
-/// Adds a range check for all keys with a prefix. Since API version 4.
+/// Adds a range check for all keys with a prefix.
 ///
 /// @param prefix At most 16 KiB, empty for all keys. Copied.
 /// @return As distkv_checks_revision.
@@ -92,20 +91,20 @@ fn add(checks: *mut distkv_checks, check: impl FnOnce() -> Result<Check>) -> *mu
     })
 }
 
-/// Frees a list of checks. NULL does nothing. No other thread may be using it. Since API version 4.
+/// Frees a list of checks. NULL does nothing. No other thread may be using it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_free(checks: *mut distkv_checks) {
     handles::free(checks, drop);
 }
 
-/// Applies all writes atomically, across partitions, if all checks hold. Since API version 4.
+/// Applies all writes atomically, across partitions, if all checks hold.
 ///
 /// @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
 /// @param writes  The puts and deletes; there may be none. Read during the call only.
 /// @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
 ///                failure. Free it with distkv_answers_free. May be NULL.
-/// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 3; DISTKV_CONFLICT if a check fails, in
+/// @return As distkv_client_put; DISTKV_CONFLICT if a check fails, in
 /// which case nothing is written and distkv_error_failed_check has its index. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_commit(
@@ -123,7 +122,7 @@ pub extern "C" fn distkv_client_commit(
     })
 }
 
-/// Asynchronous form of distkv_client_commit, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_client_commit, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -149,7 +148,9 @@ fn commit(
     let writes = handles::with_ref(writes, "writes", |writes| Ok(writes.changes.clone()))?;
     distkv_options::reject_expiry(options)?;
     let fence = distkv_options::fence(options)?;
-    Ok(client.commit_with(checks, writes, fence, distkv_options::for_call(options)))
+    let call = distkv_options::for_call(options);
+    let (writes, expiries) = writes.into_iter().unzip();
+    Ok(client.commit(checks, writes, CommitOptions { call, expiries, fence }))
 }
 
 fn results(changed: Vec<Changed>) -> distkv_answers {

@@ -17,7 +17,7 @@ use crate::watch::distkv_watch;
 use crate::{bytes, guard};
 
 /// Blocks until the caller is the leader of an election. Resign with distkv_lock_release. `ttl_ms`, `wait_ms` and
-/// `lock` are as for distkv_client_lock. Since API version 5.
+/// `lock` are as for distkv_client_lock.
 ///
 /// @param name  The election is stored in the key "_elections/NAME". Borrowed for the call.
 /// @param value What others read while the caller leads, such as its address. Borrowed for the call.
@@ -35,7 +35,7 @@ pub extern "C" fn distkv_client_campaign(
 }
 
 /// Asynchronous form of distkv_client_campaign, with the same arguments. Cancel the future to stop waiting; freeing
-/// it does not. Since API version 5.
+/// it does not.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -49,7 +49,7 @@ pub extern "C" fn distkv_client_campaign_async(
     distkv_client_campaign_with_async(client, name, value, ttl_ms, wait_ms, ptr::null())
 }
 
-/// Like distkv_client_campaign, with options. Since API version 10.
+/// Like distkv_client_campaign, with options.
 ///
 /// @param options Options (manual renewal), NULL for the defaults. Read during the call only.
 /// @return As distkv_client_campaign.
@@ -68,7 +68,7 @@ pub extern "C" fn distkv_client_campaign_with(
     })
 }
 
-/// Asynchronous form of distkv_client_campaign_with, with the same arguments. Since API version 10.
+/// Asynchronous form of distkv_client_campaign_with, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -98,11 +98,12 @@ fn campaign(
     let name = bytes::copy(name, "name", KEY_BYTES)?;
     let value = bytes::copy(value, "value", VALUE_BYTES)?;
     let options = distkv_options::for_lock(options);
-    let (ttl, wait) = (Duration::from_millis(ttl_ms), future::limit(wait_ms));
-    Ok(client.campaign_with(name, value, ttl, wait, options))
+    let ttl = Duration::from_millis(ttl_ms);
+    let wait = future::limit(wait_ms);
+    Ok(client.campaign(name, value, ttl, wait, options))
 }
 
-/// Reads the current leader of an election. An election without a leader is not an error. Since API version 5.
+/// Reads the current leader of an election. An election without a leader is not an error.
 ///
 /// @param name    Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -122,7 +123,7 @@ pub extern "C" fn distkv_client_leader(
     guard::entry_output(ptr::null_mut(), value, token, read)
 }
 
-/// Asynchronous form of distkv_client_leader, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_leader, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_value returns its result, with the token as the revision.
 /// Thread-safe.
@@ -145,8 +146,7 @@ fn leader(
 }
 
 /// Watches an election. The events are the current leader, if there is one, and then each change. An event has the
-/// leader's value, and its token as the revision; distkv_event_deleted means that there is no leader. Since API
-/// version 5.
+/// leader's value, and its token as the revision; distkv_event_deleted means that there is no leader.
 ///
 /// @param name    Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -164,7 +164,7 @@ pub extern "C" fn distkv_client_observe(
     })
 }
 
-/// Asynchronous form of distkv_client_observe, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_observe, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
 #[unsafe(no_mangle)]

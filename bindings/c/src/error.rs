@@ -78,7 +78,7 @@ impl From<Error> for distkv_error {
 }
 
 /// Creates an application error for a distkv_transaction_body or distkv_worker_handler to return. It is neither
-/// retryable nor maybe applied. Since API version 4.
+/// retryable nor maybe applied.
 ///
 /// @param code    A negative number. The library never uses those.
 /// @param message UTF-8, NUL-terminated. Copied.
@@ -125,7 +125,7 @@ pub extern "C" fn distkv_error_revision(error: *const distkv_error) -> u64 {
 }
 
 /// The index of the check that failed, for DISTKV_CONFLICT from distkv_client_commit; -1 for all other errors and
-/// if `error` is NULL. Thread-safe. Since API version 4.
+/// if `error` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_failed_check(error: *const distkv_error) -> i64 {
     read(error, -1, |error| error.failed_check().and_then(|at| at.try_into().ok()).unwrap_or(-1))

@@ -23,14 +23,14 @@ impl distkv_event {
 }
 
 /// Returns the key that changed; empty for the synced marker, and if `event` is NULL. Borrowed, and valid until
-/// distkv_event_free. Thread-safe. Since API version 5.
+/// distkv_event_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_key(event: *const distkv_event) -> distkv_slice {
     handles::read(event, distkv_slice::empty(), |handle| distkv_slice::borrowed(&handle.event.key))
 }
 
 /// Returns the new value; empty for a delete, for the synced marker, and if `event` is NULL. Borrowed, and valid
-/// until distkv_event_free. Thread-safe. Since API version 5.
+/// until distkv_event_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_value(event: *const distkv_event) -> distkv_slice {
     let none = distkv_slice::empty();
@@ -40,27 +40,27 @@ pub extern "C" fn distkv_event_value(event: *const distkv_event) -> distkv_slice
 }
 
 /// Returns whether the key was deleted or has expired. false for the synced marker, and if `event` is NULL.
-/// Thread-safe. Since API version 5.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_deleted(event: *const distkv_event) -> bool {
     handles::read(event, false, |handle| handle.event.value.is_none() && !handle.event.synced)
 }
 
 /// Returns whether this is the marker that distkv_options_set_mark_synced asks for, and not a change. false if
-/// `event` is NULL. Thread-safe. Since API version 5.
+/// `event` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_synced(event: *const distkv_event) -> bool {
     handles::read(event, false, |handle| handle.event.synced)
 }
 
-/// Returns the revision of the change; 0 if `event` is NULL. Thread-safe. Since API version 5.
+/// Returns the revision of the change; 0 if `event` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_revision(event: *const distkv_event) -> u64 {
     handles::read(event, 0, |handle| handle.event.revision)
 }
 
 /// Returns the position after this event, for distkv_options_set_cursor: printable ASCII, not NUL-terminated; empty
-/// if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe. Since API version 5.
+/// if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_cursor(event: *const distkv_event) -> distkv_slice {
     handles::read(event, distkv_slice::empty(), |handle| {
@@ -69,7 +69,6 @@ pub extern "C" fn distkv_event_cursor(event: *const distkv_event) -> distkv_slic
 }
 
 /// Frees an event and invalidates the slices borrowed from it. NULL does nothing. No other thread may be using it.
-/// Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_event_free(event: *mut distkv_event) {
     handles::free(event, drop);

@@ -177,7 +177,7 @@ pub extern "C" fn distkv_future_get_json(
 }
 
 /// Takes the result of distkv_client_create_token_async, distkv_client_enqueue_async or distkv_node_metrics_async.
-/// Blocks until the future is complete. Since API version 3.
+/// Blocks until the future is complete.
 ///
 /// @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
@@ -191,7 +191,7 @@ pub extern "C" fn distkv_future_get_text(
     guard::bytes_output(text, "text", || distkv_future::take::<String>(future))
 }
 
-/// Takes the result of distkv_client_increment_async. Blocks until the future is complete. Since API version 4.
+/// Takes the result of distkv_client_increment_async. Blocks until the future is complete.
 ///
 /// @param value Receives the new value, 0 on failure. May be NULL.
 /// @return As distkv_client_increment; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -207,7 +207,7 @@ pub extern "C" fn distkv_future_get_integer(
 pub(crate) struct Count(pub(crate) u64);
 
 /// Takes the result of distkv_client_count_async or distkv_client_delete_prefix_async. Blocks until the future is
-/// complete. Since API version 4.
+/// complete.
 ///
 /// @param count Receives the number of keys, 0 on failure. May be NULL.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.

@@ -31,7 +31,9 @@ pub struct distkv_job {
 impl distkv_job {
     pub(crate) fn new(job: Job) -> Result<distkv_job> {
         let queue = Bytes::copy_from_slice(job.queue());
-        let (id, value, attempts) = (job.id().into(), job.value().clone(), job.attempts());
+        let id = job.id().into();
+        let value = job.value().clone();
+        let attempts = job.attempts();
         Ok(distkv_job { job: Slot::new("job", job)?, queue, id, value, attempts })
     }
 
@@ -45,7 +47,7 @@ impl distkv_job {
 }
 
 /// Claim or worker: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
-/// Default: 5 for a claim, 25 for a worker. Since API version 11.
+/// Default: 25.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -59,7 +61,7 @@ pub extern "C" fn distkv_options_set_max_attempts(
     })
 }
 
-/// Claims the first ready job of a queue, and blocks while there is none. Since API version 11.
+/// Claims the first ready job of a queue, and blocks while there is none.
 ///
 /// @param queue   The name of the queue. Borrowed for the call.
 /// @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
@@ -85,7 +87,7 @@ pub extern "C" fn distkv_client_claim(
 }
 
 /// Asynchronous form of distkv_client_claim, with the same arguments. Cancel the future to stop waiting; freeing it
-/// does not. Since API version 11.
+/// does not.
 ///
 /// @return A future, never NULL; distkv_future_get_job returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -129,7 +131,7 @@ fn claim(
 }
 
 /// Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
-/// released when the future is freed, without using up an attempt. Since API version 11.
+/// released when the future is freed, without using up an attempt.
 ///
 /// @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
 /// @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -142,34 +144,32 @@ pub extern "C" fn distkv_future_get_job(
 }
 
 /// Returns the id of a job, which is the same in every attempt. Borrowed, not NUL-terminated, and valid until
-/// distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
+/// distkv_job_free. Empty if `job` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_id(job: *const distkv_job) -> distkv_slice {
     handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.id))
 }
 
 /// Returns the name of a job's queue. Borrowed, not NUL-terminated, and valid until distkv_job_free. Empty if `job` is
-/// NULL. Thread-safe. Since API version 13.
+/// NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_queue(job: *const distkv_job) -> distkv_slice {
     handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.queue))
 }
 
-/// Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
-/// API version 11.
+/// Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_value(job: *const distkv_job) -> distkv_slice {
     handles::read(job, distkv_slice::empty(), |job| distkv_slice::borrowed(&job.value))
 }
 
-/// Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe. Since API
-/// version 11.
+/// Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_attempts(job: *const distkv_job) -> u32 {
     handles::read(job, 0, |job| job.attempts)
 }
 
-/// Deletes a job, because it is done. The handle must still be freed. Since API version 11.
+/// Deletes a job, because it is done. The handle must still be freed.
 ///
 /// @return As distkv_client_put; DISTKV_CONFLICT if the claim has ended.
 #[unsafe(no_mangle)]
@@ -177,7 +177,7 @@ pub extern "C" fn distkv_job_ack(job: *const distkv_job) -> *mut distkv_error {
     guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.ack())))
 }
 
-/// Asynchronous form of distkv_job_ack. The job may be freed before the future completes. Since API version 11.
+/// Asynchronous form of distkv_job_ack. The job may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -186,7 +186,7 @@ pub extern "C" fn distkv_job_ack_async(job: *const distkv_job) -> *mut distkv_fu
 }
 
 /// Returns a job to the end of its queue after `delay_ms` milliseconds. After its last attempt it goes to the
-/// dead-letter list instead. The handle must still be freed. Since API version 11.
+/// dead-letter list instead. The handle must still be freed. To use the claim's backoff, call distkv_job_fail.
 ///
 /// @return As distkv_job_ack.
 #[unsafe(no_mangle)]
@@ -194,7 +194,7 @@ pub extern "C" fn distkv_job_retry(job: *const distkv_job, delay_ms: u64) -> *mu
     guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.retry(Duration::from_millis(delay_ms)))))
 }
 
-/// Asynchronous form of distkv_job_retry. The job may be freed before the future completes. Since API version 11.
+/// Asynchronous form of distkv_job_retry. The job may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -205,7 +205,7 @@ pub extern "C" fn distkv_job_retry_async(
     distkv_future::begin(|| Ok(distkv_job::get(job)?.retry(Duration::from_millis(delay_ms))), Ok)
 }
 
-/// As distkv_job_retry, with the claim's backoff as the delay. Since API version 13.
+/// As distkv_job_retry, with the claim's backoff as the delay.
 ///
 /// @param error The text that the dead-letter list keeps after the last attempt, cut to 1,000 bytes. NUL-terminated;
 ///              invalid UTF-8 is replaced. May be NULL. Borrowed for the call.
@@ -218,7 +218,7 @@ pub extern "C" fn distkv_job_fail(
     guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.fail(bytes::lossy_text(error)))))
 }
 
-/// Asynchronous form of distkv_job_fail. The job may be freed before the future completes. Since API version 13.
+/// Asynchronous form of distkv_job_fail. The job may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -229,8 +229,7 @@ pub extern "C" fn distkv_job_fail_async(
     distkv_future::begin(|| Ok(distkv_job::get(job)?.fail(bytes::lossy_text(error))), Ok)
 }
 
-/// Returns a job to the end of its queue, without using up an attempt. The handle must still be freed. Since API
-/// version 13.
+/// Returns a job to the end of its queue, without using up an attempt. The handle must still be freed.
 ///
 /// @return As distkv_job_ack.
 #[unsafe(no_mangle)]
@@ -238,7 +237,7 @@ pub extern "C" fn distkv_job_release(job: *const distkv_job) -> *mut distkv_erro
     guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.release())))
 }
 
-/// Asynchronous form of distkv_job_release. The job may be freed before the future completes. Since API version 13.
+/// Asynchronous form of distkv_job_release. The job may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -246,7 +245,7 @@ pub extern "C" fn distkv_job_release_async(job: *const distkv_job) -> *mut distk
     distkv_future::begin(|| Ok(distkv_job::get(job)?.release()), Ok)
 }
 
-/// Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.
+/// Restarts the TTL of a claim; see distkv_options_set_manual_renewal.
 ///
 /// @return As distkv_client_put; DISTKV_CONFLICT if the claim may have been lost.
 #[unsafe(no_mangle)]
@@ -254,7 +253,7 @@ pub extern "C" fn distkv_job_renew(job: *const distkv_job) -> *mut distkv_error 
     guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.renew())))
 }
 
-/// Asynchronous form of distkv_job_renew. The job may be freed before the future completes. Since API version 11.
+/// Asynchronous form of distkv_job_renew. The job may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -264,13 +263,13 @@ pub extern "C" fn distkv_job_renew_async(job: *const distkv_job) -> *mut distkv_
 
 /// Returns whether a claim may have ended: no renewal was confirmed for a whole TTL, the job was acknowledged,
 /// retried or deleted, or its client was closed. Once true, it stays true. true also if `job` is NULL, and in a
-/// forked child. Never blocks. Thread-safe. Since API version 11.
+/// forked child. Never blocks. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_is_lost(job: *const distkv_job) -> bool {
     unwind::catch_or(true, || distkv_job::get(job).map_or(true, |job| job.is_lost()))
 }
 
-/// Blocks until distkv_job_is_lost is true. Since API version 11.
+/// Blocks until distkv_job_is_lost is true.
 ///
 /// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
 /// @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -284,8 +283,7 @@ pub extern "C" fn distkv_job_wait_lost(
     lease::wait_lost(&|| Ok(distkv_job::get(job)?.lost()), timeout_ms, lost)
 }
 
-/// Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
-/// version 11.
+/// Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -295,14 +293,14 @@ pub extern "C" fn distkv_job_wait_lost_async(job: *const distkv_job) -> *mut dis
 
 /// Frees a job without blocking. Unless it was acknowledged or retried, or a call in flight does so, it is retried
 /// in the background. NULL does nothing; neither does a job claimed before a fork, in the child. No other thread may
-/// be using the handle. Since API version 11.
+/// be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_free(job: *mut distkv_job) {
     handles::free(job, |handle| handle.job.destroy(|_| Ok(())));
 }
 
 /// Adds a job to a queue when the transaction commits. The arguments are as for distkv_client_enqueue. Does not
-/// block. Since API version 11.
+/// block.
 ///
 /// @param id Receives the id of the job, NULL on failure. Free it with distkv_bytes_free. May be NULL.
 /// @return As distkv_transaction_put.
@@ -325,7 +323,7 @@ pub extern "C" fn distkv_transaction_enqueue(
 }
 
 /// Acknowledges a job when the transaction commits, so that its writes happen exactly once. If the claim is lost by
-/// then, the commit returns DISTKV_CONFLICT and is not retried. Does not block. Since API version 11.
+/// then, the commit returns DISTKV_CONFLICT and is not retried. Does not block.
 ///
 /// @return As distkv_transaction_put.
 #[unsafe(no_mangle)]

@@ -28,7 +28,8 @@ pub struct distkv_lease {
 
 impl distkv_lease {
     fn new(lease: Lease) -> Result<distkv_lease> {
-        let (id, ttl_ms) = (lease.id().0, ttl::to_ms(lease.ttl()));
+        let id = lease.id().0;
+        let ttl_ms = ttl::to_ms(lease.ttl());
         let lease = Slot::new("lease", lease)?;
         Ok(distkv_lease { lease, id, ttl_ms, revoked: AtomicBool::new(false) })
     }
@@ -38,12 +39,12 @@ impl distkv_lease {
     }
 }
 
-/// Creates a lease. Since API version 5.
+/// Creates a lease.
 ///
 /// @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
 /// @param options Options (timeout, manual renewal), NULL for the defaults. Read during the call only.
 /// @param lease   Receives the lease, NULL on failure. Free it with distkv_lease_free, before the client.
-/// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+/// @return As distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_lease(
     client: *const distkv_client,
@@ -57,7 +58,7 @@ pub extern "C" fn distkv_client_lease(
     })
 }
 
-/// Asynchronous form of distkv_client_lease, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_lease, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_lease returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -75,11 +76,11 @@ fn create(
     options: *const distkv_options,
 ) -> Result<Op<Lease>> {
     let client = distkv_client::get(client)?;
-    Ok(client.lease_with(Duration::from_millis(ttl_ms), distkv_options::for_lease(options)))
+    Ok(client.lease(Duration::from_millis(ttl_ms), distkv_options::for_lease(options)))
 }
 
 /// Takes the result of distkv_client_lease_async. Blocks until the future is complete. A lease that is never taken
-/// is revoked in the background when the future is freed. Since API version 5.
+/// is revoked in the background when the future is freed.
 ///
 /// @param lease Receives the lease, NULL on failure. Free it with distkv_lease_free.
 /// @return As distkv_client_lease; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -91,15 +92,13 @@ pub extern "C" fn distkv_future_get_lease(
     guard::output(lease, "lease", &|| distkv_future::take(future))
 }
 
-/// Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe. Since API
-/// version 5.
+/// Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_id(lease: *const distkv_lease) -> u64 {
     handles::read(lease, 0, |lease| lease.id)
 }
 
-/// Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe. Since API
-/// version 5.
+/// Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_ttl_ms(lease: *const distkv_lease) -> u64 {
     handles::read(lease, 0, |lease| lease.ttl_ms)
@@ -107,7 +106,7 @@ pub extern "C" fn distkv_lease_ttl_ms(lease: *const distkv_lease) -> u64 {
 
 /// Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
 /// DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. So does distkv_client_put_many; other calls that
-/// write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
+/// write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -119,7 +118,7 @@ pub extern "C" fn distkv_options_set_lease(
 }
 
 /// Like distkv_batch_put, and attaches the key to a lease. Only distkv_client_commit accepts such a batch; it
-/// returns DISTKV_NOT_FOUND if the lease has ended. Since API version 5.
+/// returns DISTKV_NOT_FOUND if the lease has ended.
 ///
 /// @return As distkv_batch_put.
 #[unsafe(no_mangle)]
@@ -133,7 +132,7 @@ pub extern "C" fn distkv_batch_put_lease(
 }
 
 /// Like distkv_transaction_put, and attaches the key to a lease. The commit returns DISTKV_NOT_FOUND if the lease
-/// has ended. Since API version 5.
+/// has ended.
 ///
 /// @return As distkv_transaction_put.
 #[unsafe(no_mangle)]
@@ -148,13 +147,13 @@ pub extern "C" fn distkv_transaction_put_lease(
 
 /// Returns whether a lease may have ended: no renewal was confirmed for a whole TTL, it was revoked, or its client
 /// was closed. Once true, it stays true. true also if `lease` is NULL, and in a forked child. Never blocks.
-/// Thread-safe. Since API version 5.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_is_lost(lease: *const distkv_lease) -> bool {
     unwind::catch_or(true, || distkv_lease::get(lease).map_or(true, |lease| lease.is_lost()))
 }
 
-/// Blocks until distkv_lease_is_lost is true. Since API version 5.
+/// Blocks until distkv_lease_is_lost is true.
 ///
 /// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
 /// @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -177,8 +176,7 @@ pub(crate) fn wait_lost(
     guard::scalar_output(lost, || guard::wait_for(start, timeout_ms))
 }
 
-/// Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
-/// version 5.
+/// Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -186,7 +184,7 @@ pub extern "C" fn distkv_lease_wait_lost_async(lease: *const distkv_lease) -> *m
     distkv_future::begin(|| Ok(distkv_lease::get(lease)?.lost()), Ok)
 }
 
-/// Restarts the TTL of a lease; see distkv_options_set_manual_renewal. Since API version 10.
+/// Restarts the TTL of a lease; see distkv_options_set_manual_renewal.
 ///
 /// @return As distkv_client_put; DISTKV_NOT_FOUND if the lease may have been lost.
 #[unsafe(no_mangle)]
@@ -194,7 +192,7 @@ pub extern "C" fn distkv_lease_renew(lease: *const distkv_lease) -> *mut distkv_
     guard::call(|| guard::wait(|| Ok(distkv_lease::get(lease)?.renew())))
 }
 
-/// Asynchronous form of distkv_lease_renew. Since API version 10.
+/// Asynchronous form of distkv_lease_renew.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -203,7 +201,7 @@ pub extern "C" fn distkv_lease_renew_async(lease: *const distkv_lease) -> *mut d
 }
 
 /// Ends a lease, and blocks until its keys are deleted. The handle must still be freed. Revoking twice is not an
-/// error. Since API version 5.
+/// error.
 ///
 /// @return As distkv_client_put.
 #[unsafe(no_mangle)]
@@ -211,8 +209,7 @@ pub extern "C" fn distkv_lease_revoke(lease: *const distkv_lease) -> *mut distkv
     guard::call(|| guard::wait(|| revoke(lease)))
 }
 
-/// Asynchronous form of distkv_lease_revoke. The lease may be freed before the future completes. Since API
-/// version 5.
+/// Asynchronous form of distkv_lease_revoke. The lease may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -229,7 +226,7 @@ fn revoke(lease: *const distkv_lease) -> Result<Op<()>> {
 }
 
 /// Ends the lease with this id, which any process may have created, and blocks until its keys are deleted. A lease
-/// that has already ended is not an error. Since API version 5.
+/// that has already ended is not an error.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @return As distkv_client_lease.
@@ -242,7 +239,7 @@ pub extern "C" fn distkv_client_revoke_lease(
     guard::call(|| guard::wait(|| revoke_by_id(client, lease_id, options)))
 }
 
-/// Asynchronous form of distkv_client_revoke_lease, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_revoke_lease, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -266,7 +263,7 @@ fn revoke_by_id(
 /// Frees a lease. Unless distkv_lease_revoke or its asynchronous form was called, it revokes the lease first and
 /// blocks for up to the client's timeout; inside a callback it revokes in the background. If that fails, the lease
 /// expires. NULL does nothing; neither does a lease created before a fork, in the child. No other thread may be
-/// using the handle. Since API version 5.
+/// using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_free(lease: *mut distkv_lease) {
     handles::free(lease, |handle| {

@@ -62,13 +62,13 @@ impl distkv_lock {
     }
 }
 
-/// Acquires a lock, and blocks while another holder has it. Locks are not reentrant. Since API version 5.
+/// Acquires a lock, and blocks while another holder has it. Locks are not reentrant.
 ///
 /// @param name    The lock is stored in the key "_locks/NAME". Borrowed for the call.
 /// @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
 /// @param wait_ms Maximum wait in milliseconds; 0 for no limit. distkv_client_try_lock does not wait.
 /// @param lock    Receives the lock, NULL on failure. Free it with distkv_lock_free, before the client.
-/// @return As distkv_client_put; DISTKV_CONFLICT if the wait timed out; DISTKV_UNSUPPORTED below feature level 4.
+/// @return As distkv_client_put; DISTKV_CONFLICT if the wait timed out.
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_lock(
@@ -82,7 +82,7 @@ pub extern "C" fn distkv_client_lock(
 }
 
 /// Asynchronous form of distkv_client_lock, with the same arguments. Cancel the future to stop waiting; freeing it
-/// does not. Since API version 5.
+/// does not.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -95,7 +95,7 @@ pub extern "C" fn distkv_client_lock_async(
     distkv_client_lock_with_async(client, name, ttl_ms, wait_ms, ptr::null())
 }
 
-/// Like distkv_client_lock, with options. Since API version 10.
+/// Like distkv_client_lock, with options.
 ///
 /// @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
 /// @return As distkv_client_lock.
@@ -113,7 +113,7 @@ pub extern "C" fn distkv_client_lock_with(
     })
 }
 
-/// Asynchronous form of distkv_client_lock_with, with the same arguments. Since API version 10.
+/// Asynchronous form of distkv_client_lock_with, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -137,14 +137,14 @@ fn acquire(
     let client = distkv_client::get(client)?;
     let name = bytes::copy(name, "name", KEY_BYTES)?;
     let options = distkv_options::for_lock(options);
-    Ok(client.lock_with(name, Duration::from_millis(ttl_ms), future::limit(wait_ms), options))
+    Ok(client.lock(name, Duration::from_millis(ttl_ms), future::limit(wait_ms), options))
 }
 
-/// Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock. Since API version 5.
+/// Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock.
 ///
 /// @param lock Receives the lock; NULL if another holder has it, which is not an error, and on failure. Free it with
 ///             distkv_lock_free, before the client.
-/// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+/// @return As distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_try_lock(
     client: *const distkv_client,
@@ -155,7 +155,7 @@ pub extern "C" fn distkv_client_try_lock(
     distkv_client_try_lock_with(client, name, ttl_ms, ptr::null(), lock)
 }
 
-/// Asynchronous form of distkv_client_try_lock, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_try_lock, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -167,7 +167,7 @@ pub extern "C" fn distkv_client_try_lock_async(
     distkv_client_try_lock_with_async(client, name, ttl_ms, ptr::null())
 }
 
-/// Like distkv_client_try_lock, with options. Since API version 10.
+/// Like distkv_client_try_lock, with options.
 ///
 /// @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
 /// @return As distkv_client_try_lock.
@@ -184,7 +184,7 @@ pub extern "C" fn distkv_client_try_lock_with(
     })
 }
 
-/// Asynchronous form of distkv_client_try_lock_with, with the same arguments. Since API version 10.
+/// Asynchronous form of distkv_client_try_lock_with, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -206,12 +206,12 @@ fn try_acquire(
     let client = distkv_client::get(client)?;
     let options = distkv_options::for_lock(options);
     let name = bytes::copy(name, "name", KEY_BYTES)?;
-    Ok(client.try_lock_with(name, Duration::from_millis(ttl_ms), options))
+    Ok(client.try_lock(name, Duration::from_millis(ttl_ms), options))
 }
 
 /// Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
 /// Blocks until the future is complete. A lock that is never taken is released in the background when the future is
-/// freed. Since API version 5.
+/// freed.
 ///
 /// @param lock Receives the lock; NULL if distkv_client_try_lock_async found it held, and on failure. Free it with
 ///             distkv_lock_free.
@@ -226,14 +226,13 @@ pub extern "C" fn distkv_future_get_lock(
 }
 
 /// Returns the fencing token of a lock, which is higher for each later holder. 0 if `lock` is NULL. Thread-safe.
-/// Since API version 5.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_token(lock: *const distkv_lock) -> u64 {
     distkv_lock_fence(lock).token
 }
 
 /// Returns the fence of a lock. Its key is borrowed, and valid until distkv_lock_free. If `lock` is NULL, the fence
-/// is empty and every write with it fails. Thread-safe. Since API version 5.
+/// is empty and every write with it fails. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_fence(lock: *const distkv_lock) -> distkv_fence {
     let none = distkv_fence { key: distkv_slice::empty(), token: 0 };
@@ -245,7 +244,7 @@ pub extern "C" fn distkv_lock_fence(lock: *const distkv_lock) -> distkv_fence {
 
 /// Call: distkv_client_put, distkv_client_delete and distkv_client_commit write only while the lock of this fence
 /// (copied) is held, and otherwise return DISTKV_CONFLICT. Other calls that write keys return
-/// DISTKV_INVALID_ARGUMENT; in a transaction, use distkv_transaction_fence. Default: no fence. Since API version 5.
+/// DISTKV_INVALID_ARGUMENT; in a transaction, use distkv_transaction_fence. Default: no fence.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; after a failure, writes with these options fail too.
 /// For one thread at a time.
@@ -261,7 +260,7 @@ pub extern "C" fn distkv_options_set_fence(
 }
 
 /// Makes the commit of a transaction depend on a lock. If the lock is lost by then, the commit returns
-/// DISTKV_CONFLICT and is not retried. Does not block. Since API version 5.
+/// DISTKV_CONFLICT and is not retried. Does not block.
 ///
 /// @param fence Copied.
 /// @return As distkv_transaction_put.
@@ -275,14 +274,13 @@ pub extern "C" fn distkv_transaction_fence(
 
 /// Returns whether a lock may have been lost: no renewal was confirmed for a whole TTL, it was released, or its
 /// client was closed. Once true, it stays true. true also if `lock` is NULL, and in a forked child. The lock can be
-/// lost right after this returns false, so protect writes with its fence. Never blocks. Thread-safe. Since API
-/// version 5.
+/// lost right after this returns false, so protect writes with its fence. Never blocks. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_is_lost(lock: *const distkv_lock) -> bool {
     unwind::catch_or(true, || distkv_lock::get(lock).map_or(true, |lock| lock.is_lost()))
 }
 
-/// Blocks until distkv_lock_is_lost is true. Since API version 5.
+/// Blocks until distkv_lock_is_lost is true.
 ///
 /// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
 /// @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
@@ -296,8 +294,7 @@ pub extern "C" fn distkv_lock_wait_lost(
     lease::wait_lost(&|| Ok(distkv_lock::get(lock)?.lost()), timeout_ms, lost)
 }
 
-/// Asynchronous form of distkv_lock_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
-/// version 5.
+/// Asynchronous form of distkv_lock_wait_lost, without a time limit. Cancel the future to stop waiting.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -305,7 +302,7 @@ pub extern "C" fn distkv_lock_wait_lost_async(lock: *const distkv_lock) -> *mut 
     distkv_future::begin(|| Ok(distkv_lock::get(lock)?.lost()), Ok)
 }
 
-/// Restarts the TTL of a lock; see distkv_options_set_manual_renewal. Since API version 10.
+/// Restarts the TTL of a lock; see distkv_options_set_manual_renewal.
 ///
 /// @return As distkv_client_put; DISTKV_CONFLICT if the lock may have been lost.
 #[unsafe(no_mangle)]
@@ -313,7 +310,7 @@ pub extern "C" fn distkv_lock_renew(lock: *const distkv_lock) -> *mut distkv_err
     guard::call(|| guard::wait(|| Ok(distkv_lock::get(lock)?.renew())))
 }
 
-/// Asynchronous form of distkv_lock_renew. Since API version 10.
+/// Asynchronous form of distkv_lock_renew.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -322,7 +319,7 @@ pub extern "C" fn distkv_lock_renew_async(lock: *const distkv_lock) -> *mut dist
 }
 
 /// Releases a lock, or resigns the leadership of an election. The handle must still be freed. Releasing twice is not
-/// an error. Since API version 5.
+/// an error.
 ///
 /// @param held Receives whether the lock was still held, false on failure. May be NULL.
 /// @return As distkv_client_put.
@@ -334,7 +331,7 @@ pub extern "C" fn distkv_lock_release(
     guard::scalar_output(held, || guard::wait(|| release(lock)))
 }
 
-/// Asynchronous form of distkv_lock_release. The lock may be freed before the future completes. Since API version 5.
+/// Asynchronous form of distkv_lock_release. The lock may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_get_existed returns whether the lock was still held. Thread-safe.
 #[unsafe(no_mangle)]
@@ -353,7 +350,7 @@ fn release(lock: *const distkv_lock) -> Result<Op<bool>> {
 /// Frees a lock. Unless distkv_lock_release or its asynchronous form was called, it releases the lock first and
 /// blocks for up to the client's timeout; inside a callback it releases in the background. If that fails, the lock
 /// expires. NULL does nothing; neither does a lock acquired before a fork, in the child. No other thread may be
-/// using the handle. Since API version 5.
+/// using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_free(lock: *mut distkv_lock) {
     handles::free(lock, |handle| {

@@ -23,7 +23,7 @@ impl distkv_options {
 }
 
 /// Lock: UTF-8 text (copied) that describes the holder to callers whose wait times out. Above 256 bytes, acquiring
-/// returns DISTKV_TOO_LARGE. An election rejects it. Default: NULL, for no label. Since API version 10.
+/// returns DISTKV_TOO_LARGE. An election rejects it. Default: NULL, for no label.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -38,7 +38,7 @@ pub extern "C" fn distkv_options_set_label(
 }
 
 /// Lock, election, lease or claim: only distkv_lock_renew, distkv_lease_renew or distkv_job_renew renews it, so a
-/// holder that hangs loses it. Default: false. Since API version 10.
+/// holder that hangs loses it. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]

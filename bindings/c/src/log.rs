@@ -42,7 +42,7 @@ pub type distkv_log_callback = Option<
 >;
 
 /// Sends the log records of all nodes and clients in this process to a callback. An earlier callback is removed as
-/// by distkv_log_clear_callback. Since API version 3.
+/// by distkv_log_clear_callback.
 ///
 /// The callback runs on one library thread and may call the library. If it is slow, records are dropped and counted;
 /// nodes never wait for it. A forked child starts without a callback. exit() discards queued records and waits up
@@ -71,7 +71,7 @@ pub extern "C" fn distkv_log_set_callback(
 
 /// Removes the log callback, if any. Delivers queued records for up to a second, then waits for the callback to
 /// return, so do not hold a lock that it needs. Inside the log callback it discards queued records and returns at
-/// once. Either way the callback is not called again. Since API version 3.
+/// once. Either way the callback is not called again.
 ///
 /// @return NULL, or DISTKV_WOULD_DEADLOCK (inside a future's callback; nothing changes), DISTKV_INTERNAL.
 /// Thread-safe.
@@ -140,8 +140,8 @@ impl Worker {
             previous.join();
         }
         while let Some(record) = logs.next() {
-            let (logger, message) =
-                (bytes::to_c_string(record.logger), bytes::to_c_string(record.message));
+            let logger = bytes::to_c_string(record.logger);
+            let message = bytes::to_c_string(record.message);
             if self.id <= STOPPED_UP_TO.load(Ordering::Acquire) {
                 break;
             }

@@ -4,7 +4,9 @@
 use std::ptr;
 
 use kvcore::api::limits::{BATCH_BYTES, BATCH_OPERATIONS, KEY_BYTES, READ_KEYS, VALUE_BYTES};
-use kvcore::api::{Change, Changed, Client, Entry, Error, Expiry, Kind, Limits, Op, Result};
+use kvcore::api::{
+    BatchOptions, Change, Changed, Client, Entry, Error, Expiry, Kind, Limits, Op, Result,
+};
 
 use crate::answers::{Answer, distkv_answers};
 use crate::bytes::{ArrayLimits, distkv_slice};
@@ -51,7 +53,8 @@ impl distkv_batch {
         let too_large = |message, name, value: usize, limit: usize| {
             Error::new(Kind::TooLarge, message).with(name, value).with("limit", limit)
         };
-        let (operations, bytes) = (self.changes.len() + 1, self.bytes + change.weight());
+        let operations = self.changes.len() + 1;
+        let bytes = self.bytes + change.weight();
         if operations > BATCH_OPERATIONS {
             let message = "batch has too many operations";
             return Err(too_large(message, "operations", operations, BATCH_OPERATIONS));
@@ -65,7 +68,7 @@ impl distkv_batch {
     }
 }
 
-/// Reads many keys. Keys of one root partition are read from one point-in-time view, up to 4 MiB; see
+/// Reads many keys. They are read at one instant, unless the read is stale or has
 /// distkv_options_set_by_partition. Absent and duplicate keys are allowed.
 ///
 /// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
@@ -74,11 +77,8 @@ impl distkv_batch {
 /// @param options Call options (timeout, consistency, prefer, by_partition), NULL for the client's defaults. Read
 ///                during the call only.
 /// @param answers Receives one result per key, in order, NULL on failure. Free it with distkv_answers_free.
-///                distkv_answers_error returns per-key errors, including DISTKV_TOO_LARGE for values that would
-///                take the total above 256 MiB.
-/// @return NULL, or, with nothing read, DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the
-/// options), DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
-/// DISTKV_CANCELLED, DISTKV_UNAVAILABLE, DISTKV_INTERNAL. Thread-safe.
+/// @return NULL; DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the options), DISTKV_TOO_LARGE
+/// (also for more than 256 MiB of values), or as distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_get_many(
     client: *const distkv_client,
@@ -88,7 +88,7 @@ pub extern "C" fn distkv_client_get_many(
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
     guard::output(answers, "answers", &|| {
-        Ok(read(guard::wait(|| get_many(client, keys, count, options))?))
+        read(guard::wait(|| get_many(client, keys, count, options))?)
     })
 }
 
@@ -103,7 +103,7 @@ pub extern "C" fn distkv_client_get_many_async(
     count: usize,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| get_many(client, keys, count, options), |found| Ok(read(found)))
+    distkv_future::begin(|| get_many(client, keys, count, options), read)
 }
 
 fn get_many(
@@ -121,12 +121,16 @@ fn get_many(
     })
 }
 
-fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
-    distkv_answers::new(found, Answer::Read)
+fn read(found: Vec<Result<Option<Entry>>>) -> Result<distkv_answers> {
+    distkv_answers::new(found, Answer::Read).unless_all_failed()
+}
+
+fn written(results: Vec<Result<Changed>>) -> Result<distkv_answers> {
+    distkv_answers::of_writes(results).unless_all_failed()
 }
 
 /// Sets the values of many keys, and blocks until each write is committed by a quorum. Equivalent to
-/// distkv_client_batch with only puts. Since API version 10, a ttl, lease or keep_ttl in the options applies to every key.
+/// distkv_client_batch with only puts. A ttl, lease or keep_ttl in the options applies to every key.
 ///
 /// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
 ///                call. May be NULL if `count` is 0.
@@ -134,8 +138,7 @@ fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
 /// @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
 /// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
-///                revision of its value, distkv_answers_error its error. distkv_answers_check fails if any
-///                has one. Free it with distkv_answers_free.
+///                revision of its value. Free it with distkv_answers_free.
 /// @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put_many(
@@ -147,9 +150,7 @@ pub extern "C" fn distkv_client_put_many(
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
     guard::output(answers, "answers", &|| {
-        Ok(distkv_answers::of_writes(guard::wait(|| {
-            put_many(client, keys, values, count, options)
-        })?))
+        written(guard::wait(|| put_many(client, keys, values, count, options))?)
     })
 }
 
@@ -165,10 +166,7 @@ pub extern "C" fn distkv_client_put_many_async(
     count: usize,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(
-        || put_many(client, keys, values, count, options),
-        |results| Ok(distkv_answers::of_writes(results)),
-    )
+    distkv_future::begin(|| put_many(client, keys, values, count, options), written)
 }
 
 fn put_many(
@@ -247,20 +245,17 @@ pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
     handles::free(batch, drop);
 }
 
-/// Applies a batch, and blocks until each change is committed by a quorum. Changes within one root partition are
-/// applied atomically and in order; see distkv_options_set_by_partition. A batch is not atomic across root
-/// partitions. Conditions, TTLs, leases and fences need distkv_client_commit.
+/// Applies a batch, and blocks until each change is committed by a quorum. The changes are applied in order, all
+/// or none, unless the call has distkv_options_set_by_partition. Conditions, TTLs, leases and fences need distkv_client_commit.
 ///
 /// @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
 ///                to, sent again, or freed.
 /// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
-///                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
-///                any error. distkv_answers_check fails if any has one. Free it with distkv_answers_free.
-/// @return NULL, or, with nothing changed, DISTKV_INVALID_ARGUMENT (such as if_revision among the options),
-/// DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_UNAVAILABLE;
-/// or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED, DISTKV_INTERNAL.
-/// Thread-safe.
+///                revision of a put, distkv_answers_existed whether a deleted key existed. Free it
+///                with distkv_answers_free.
+/// @return NULL; DISTKV_INVALID_ARGUMENT (such as if_revision among the options), DISTKV_TOO_LARGE, or as
+/// distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_batch(
     client: *const distkv_client,
@@ -268,9 +263,7 @@ pub extern "C" fn distkv_client_batch(
     options: *const distkv_options,
     answers: *mut *mut distkv_answers,
 ) -> *mut distkv_error {
-    guard::output(answers, "answers", &|| {
-        Ok(distkv_answers::of_writes(guard::wait(|| send(client, batch, options))?))
-    })
+    guard::output(answers, "answers", &|| written(guard::wait(|| send(client, batch, options))?))
 }
 
 /// Asynchronous form of distkv_client_batch, with the same arguments.
@@ -282,10 +275,7 @@ pub extern "C" fn distkv_client_batch_async(
     batch: *const distkv_batch,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(
-        || send(client, batch, options),
-        |results| Ok(distkv_answers::of_writes(results)),
-    )
+    distkv_future::begin(|| send(client, batch, options), written)
 }
 
 fn send(
@@ -312,7 +302,10 @@ fn apply(
     options: *const distkv_options,
 ) -> Result<Op<Vec<Result<Changed>>>> {
     let call = distkv_options::for_unfenced_write(options)?;
-    Ok(client.batch_with(changes, expiry, distkv_options::is_by_partition(options), call))
+    Ok(client.batch(
+        changes,
+        BatchOptions { call, expiry, by_partition: distkv_options::is_by_partition(options) },
+    ))
 }
 
 #[cfg(test)]

@@ -52,7 +52,8 @@ fn put_many_and_get_many_preserve_order() {
     // The value of each is its key, but the last is empty.
     let mut values = key_slices.clone();
     values[499] = distkv_slice::empty();
-    let (keys_ptr, values_ptr) = (key_slices.as_ptr(), values.as_ptr());
+    let keys_ptr = key_slices.as_ptr();
+    let values_ptr = values.as_ptr();
     let put = expect_results(500, |answers| {
         distkv_client_put_many(client, keys_ptr, values_ptr, 500, ptr::null(), answers)
     });
@@ -114,7 +115,8 @@ fn batch_applies_in_order_and_is_reusable() {
 fn results_report_their_consistency_level() {
     let (node, client) = node_and_client();
     let key = slice("key");
-    let (key_ptr, none) = (&raw const key, ptr::null());
+    let key_ptr = &raw const key;
+    let none = ptr::null();
     let put = expect_results(1, |answers| {
         distkv_client_put_many(client, key_ptr, key_ptr, 1, none, answers)
     });
@@ -139,7 +141,8 @@ fn results_report_their_consistency_level() {
 #[test]
 fn empty_requests_succeed() {
     let (node, client) = node_and_client();
-    let (none, options) = (ptr::null(), ptr::null());
+    let none = ptr::null();
+    let options = ptr::null();
     let batch = distkv_batch_new();
     for answers in [
         expect_results(0, |answers| distkv_client_get_many(client, none, 0, options, answers)),
@@ -159,13 +162,17 @@ fn empty_requests_succeed() {
 #[test]
 fn invalid_argument_fails_the_whole_call() {
     let (node, client) = node_and_client();
-    let (one, empty) = (slice("k"), slice(""));
-    let (key, none, no_options) = (&raw const one, ptr::null(), ptr::null());
+    let one = slice("k");
+    let empty = slice("");
+    let key = &raw const one;
+    let none = ptr::null();
+    let no_options = ptr::null();
     let batch = distkv_batch_new();
     let null_array = |name: &str| {
         (DISTKV_INVALID_ARGUMENT, format!("argument is null argument=`{name}` count=`1`"))
     };
-    let (no_client, no_answers) = (ptr::null(), ptr::null_mut());
+    let no_client = ptr::null();
+    let no_answers = ptr::null_mut();
     let get = |client, keys, answers| distkv_client_get_many(client, keys, 1, no_options, answers);
     let put = |client, keys, values, answers| {
         distkv_client_put_many(client, keys, values, 1, no_options, answers)
@@ -227,7 +234,8 @@ fn invalid_argument_fails_the_whole_call() {
 fn oversized_arguments_are_rejected_unread() {
     let (node, client) = node_and_client();
     let one = slice("k");
-    let (key, options) = (&raw const one, ptr::null());
+    let key = &raw const one;
+    let options = ptr::null();
     let count = usize::MAX;
     for error in [
         expect_error(|answers| distkv_client_get_many(client, key, count, options, answers)),
@@ -248,7 +256,8 @@ fn oversized_arguments_are_rejected_unread() {
     // 3 x 8 MiB exceeds the total limit.
     let large = vec![0; VALUE_BYTES];
     let large = distkv_slice::borrowed(&large);
-    let (keys, values) = ([slice("a"), slice("b"), slice("c")], [large; 3]);
+    let keys = [slice("a"), slice("b"), slice("c")];
+    let values = [large; 3];
     assert_eq!(
         expect_error(|answers| {
             distkv_client_put_many(client, keys.as_ptr(), values.as_ptr(), 3, options, answers)
@@ -288,7 +297,8 @@ fn oversized_arguments_are_rejected_unread() {
 fn closed_client_returns_closed() {
     let (node, client) = node_and_client();
     let one = slice("k");
-    let (key, options) = (&raw const one, ptr::null());
+    let key = &raw const one;
+    let options = ptr::null();
     let batch = distkv_batch_new();
     ok(distkv_batch_put(batch, one, one));
     ok(distkv_client_close(client));

@@ -7,7 +7,7 @@ use std::ptr;
 use kvcore::api::{Error, Kind, Node, Op, Result};
 
 use crate::bytes::distkv_bytes;
-use crate::client::distkv_client;
+use crate::client::{close_or_warn, distkv_client};
 use crate::error::distkv_error;
 use crate::future::distkv_future;
 use crate::handles::{Out, Slot};
@@ -75,7 +75,7 @@ pub extern "C" fn distkv_node_open_async_v(
 
 fn open(api_version: u32, options: *const distkv_options) -> Result<Op<Node>> {
     version::check(api_version)?;
-    Ok(Node::start_with(distkv_options::for_node(options)?))
+    Ok(Node::start(distkv_options::for_node(options)?))
 }
 
 /// Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
@@ -128,7 +128,7 @@ pub extern "C" fn distkv_node_address(
     output_string(node, address, "address", |node| Some(&node.address))
 }
 
-/// The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated. Since API version 3.
+/// The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated.
 ///
 /// @param address Receives the text, or NULL without the option "http_listen". It belongs to the node and is
 ///                valid until distkv_node_free.
@@ -141,7 +141,7 @@ pub extern "C" fn distkv_node_http_address(
     output_string(node, address, "address", |node| node.http_address.as_ref())
 }
 
-/// Returns the node's metrics in the Prometheus text format, with or without "http_listen". Since API version 3.
+/// Returns the node's metrics in the Prometheus text format, with or without "http_listen".
 ///
 /// @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
@@ -179,7 +179,7 @@ pub extern "C" fn distkv_node_client(
 
 /// Moves the replicas and the vote of an ephemeral node to other members, and blocks for up to "drain_timeout". Call
 /// it when the program is told to stop, but not in a signal handler. The node's clients keep working, and it gets no
-/// data until it is closed. Idempotent. Since API version 14.
+/// data until it is closed. Idempotent.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (it is not ephemeral), DISTKV_TIMEOUT (with the reason; the drain
 /// continues), DISTKV_UNAVAILABLE (it is the last member), DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
@@ -189,7 +189,7 @@ pub extern "C" fn distkv_node_drain(node: *const distkv_node) -> *mut distkv_err
     guard::call(|| guard::wait(|| Ok(distkv_node::get(node)?.drain())))
 }
 
-/// Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait. Since API version 14.
+/// Asynchronous form of distkv_node_drain. Cancelling the future stops only the wait.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -269,11 +269,11 @@ pub extern "C" fn distkv_node_close(node: *const distkv_node) -> *mut distkv_err
 }
 
 /// Frees a node, and closes it first if it is still open, as distkv_node_close would; shutdown errors are
-/// discarded. NULL does nothing; neither does a node created before a fork, in the child. No other thread may be
+/// printed. NULL does nothing; neither does a node created before a fork, in the child. No other thread may be
 /// using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_free(node: *mut distkv_node) {
-    handles::free(node, |node| node.node.destroy(close));
+    handles::free(node, |node| node.node.destroy(close_or_warn));
 }
 
 fn close(node: Node) -> Result<()> {

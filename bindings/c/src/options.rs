@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, ClaimOptions, Error, Expiry, Fence, Kind, LeaseId, LockOptions, NodeOptions,
+    CallOptions, ClaimOptions, Error, Expiry, Fence, Kind, LeaseId, LockOptions, NodeConfig,
     Rescale, Result, Retune, ScanOptions, Setting, SettingScope, SettingType, Settings, TtlOptions,
     WatchOptions, WorkerOptions,
 };
@@ -38,13 +38,14 @@ pub struct distkv_options {
     pub(crate) fence: Option<Result<Fence>>,
     pub(crate) backup_rate: Option<u64>,
     pub(crate) revision_floor: u64,
+    pub(crate) keep_tokens: Option<bool>,
     timeout: Option<Duration>,
 }
 
 impl distkv_options {
-    pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeOptions> {
+    pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeConfig> {
         handles::with_optional(options, |options| {
-            let Some(options) = options else { return Ok(NodeOptions::default()) };
+            let Some(options) = options else { return Ok(NodeConfig::default()) };
             options.settings.node_config()
         })
     }
@@ -137,7 +138,7 @@ impl distkv_options {
         get_or_default(options, |options| options.rescale)
     }
 
-    /// Whether a multi-key call is atomic per current partition, instead of per root partition.
+    /// Whether a multi-key call is atomic only per partition.
     pub(crate) fn is_by_partition(options: *const distkv_options) -> bool {
         get_or_default(options, |options| options.by_partition)
     }
@@ -175,9 +176,9 @@ pub extern "C" fn distkv_options_free(options: *mut distkv_options) {
     handles::free(options, drop);
 }
 
-/// Sets a node or client option by name, replacing any earlier value. Since API version 2.
+/// Sets a node or client option by name, replacing any earlier value.
 ///
-/// @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
+/// @param name  A key of the `distkv serve` config file, such as "memory_limit". For a
 ///              client: "secret", "secret_file", the "tls_" settings, "token", "cluster_name", or "timeout", which
 ///              applies to opening it and becomes the default for its operations.
 /// @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
@@ -224,7 +225,7 @@ pub extern "C" fn distkv_options_set_advertise(
 }
 
 /// Node: the directory for its identity, log and data. Default: none; data is kept in memory and lost when
-/// the node stops. The path is copied and need not be UTF-8.
+/// the node stops, which a cluster member must confirm with the option "in_memory". The path is copied and need not be UTF-8.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]

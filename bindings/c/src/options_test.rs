@@ -80,8 +80,8 @@ fn every_setter_takes_effect() {
 #[test]
 fn null_options_give_the_defaults() {
     let config = distkv_options::for_node(ptr::null()).unwrap();
-    assert_eq!(config.listen, NodeOptions::default().listen);
-    assert_eq!(config.start_timeout, NodeOptions::default().start_timeout);
+    assert_eq!(config.listen, NodeConfig::default().listen);
+    assert_eq!(config.start_timeout, NodeConfig::default().start_timeout);
     assert_eq!(
         distkv_options::for_client(ptr::null()).client_options().timeout,
         kvcore::api::ClientOptions::default().timeout
@@ -113,7 +113,7 @@ fn invalid_values_are_rejected_and_change_nothing() {
         assert_eq!(code(error), DISTKV_INVALID_ARGUMENT);
     }
     let config = distkv_options::for_node(options).unwrap();
-    assert_eq!(format!("{config:?}"), format!("{:?}", NodeOptions::default()));
+    assert_eq!(format!("{config:?}"), format!("{:?}", NodeConfig::default()));
     assert_eq!(distkv_options::for_tuning(options), Retune::default());
     distkv_options_free(options);
     distkv_options_free(ptr::null_mut());

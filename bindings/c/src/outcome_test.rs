@@ -3,6 +3,7 @@
 use std::ffi::CStr;
 use std::ptr;
 
+use crate::bootstrap_options::distkv_options_set_partitions;
 use crate::bytes::distkv_slice;
 use crate::client::distkv_client;
 use crate::error::{
@@ -10,6 +11,7 @@ use crate::error::{
     distkv_error_message,
 };
 use crate::node::{distkv_node, distkv_node_client, distkv_node_open_v};
+use crate::options::{distkv_options_free, distkv_options_new};
 use crate::version::DISTKV_API_VERSION;
 
 /// The code and the message of an error, which is freed.
@@ -43,10 +45,14 @@ pub fn slice(text: &str) -> distkv_slice {
     distkv_slice::borrowed(text.as_bytes())
 }
 
-/// Starts an in-memory node and creates a client of it.
+/// Starts an in-memory node with eight partitions and creates a client of it.
 pub fn node_and_client() -> (*mut distkv_node, *mut distkv_client) {
-    let (mut node, mut client) = (ptr::null_mut(), ptr::null_mut());
-    ok(distkv_node_open_v(DISTKV_API_VERSION, ptr::null(), &raw mut node));
+    let mut node = ptr::null_mut();
+    let mut client = ptr::null_mut();
+    let options = distkv_options_new();
+    ok(distkv_options_set_partitions(options, 8));
+    ok(distkv_node_open_v(DISTKV_API_VERSION, options, &raw mut node));
+    distkv_options_free(options);
     ok(distkv_node_client(node, &raw mut client));
     (node, client)
 }

@@ -4,10 +4,9 @@
 use crate::error::distkv_error;
 use crate::options::{assign, distkv_options, out_of_range, set};
 
-/// Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
-/// partition are atomic. By default the keys of one root partition (one that the cluster was created with) are,
-/// which costs a transaction once it has split. Default: false; always true with partitions=auto.
-/// Since API version 8.
+/// Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one
+/// partition are atomic, which avoids a transaction. The call then fails only if it has for every key, so check its
+/// answers with distkv_answers_check. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -19,7 +18,7 @@ pub extern "C" fn distkv_options_set_by_partition(
 }
 
 /// Scaling: the new number of replicas per partition, 1 to 9. distkv_options_set_replication_factor does not
-/// affect a running cluster. Default: unchanged. Since API version 8.
+/// affect a running cluster. Default: unchanged.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -36,7 +35,7 @@ pub extern "C" fn distkv_options_set_target_replication_factor(
 }
 
 /// Scaling: whether partitions split automatically. Default: unchanged (true in a new cluster, unless it was
-/// created with a partition count or below feature level 6). Since API version 8.
+/// created with a partition count).
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -48,7 +47,7 @@ pub extern "C" fn distkv_options_set_auto_split(
 }
 
 /// Scaling: the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB. Default: unchanged
-/// (1 GiB in a new cluster). Since API version 8.
+/// (1 GiB in a new cluster).
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]

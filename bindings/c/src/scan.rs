@@ -68,8 +68,8 @@ pub extern "C" fn distkv_client_scan(
 ///                 NULL.
 /// @param revision Receives the revision that wrote the value, 0 if there is none. May be NULL.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_OVERLOADED,
-/// DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION, DISTKV_UNSUPPORTED
-/// (the node runs an older version), DISTKV_INTERNAL. After a failure it may be called again, and resumes at the
+/// DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION,
+/// DISTKV_INTERNAL. After a failure it may be called again, and resumes at the
 /// same position. For one thread at a time; others wait.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_next(

@@ -27,7 +27,9 @@ fn put(client: *const distkv_client, keys: &[String]) -> Vec<u64> {
     let values: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let keys: Vec<_> = keys.iter().map(|key| slice(key)).collect();
     let values: Vec<_> = values.iter().map(|value| slice(value)).collect();
-    let (keys_ptr, values_ptr, count) = (keys.as_ptr(), values.as_ptr(), keys.len());
+    let keys_ptr = keys.as_ptr();
+    let values_ptr = values.as_ptr();
+    let count = keys.len();
     let mut answers = ptr::null_mut();
     ok(distkv_client_put_many(client, keys_ptr, values_ptr, count, ptr::null(), &raw mut answers));
     assert_eq!(distkv_answers_len(answers), count);
@@ -43,8 +45,10 @@ fn begin(client: *const distkv_client, options: *const distkv_options) -> *mut d
 }
 
 fn next(scan: *const distkv_scan) -> Option<(String, String, u64)> {
-    let (mut found, mut revision) = (false, 0);
-    let (mut key, mut value) = (distkv_slice::empty(), distkv_slice::empty());
+    let mut found = false;
+    let mut revision = 0;
+    let mut key = distkv_slice::empty();
+    let mut value = distkv_slice::empty();
     ok(distkv_scan_next(scan, &raw mut found, &raw mut key, &raw mut value, &raw mut revision));
     if !found {
         assert!(key.data.is_null() && value.data.is_null() && revision == 0);
@@ -142,8 +146,10 @@ fn borrowed_slices_are_valid_until_the_scan_is_freed() {
     put(client, &["key".to_owned()]);
     let scan = begin(client, ptr::null());
     let mut found = false;
-    let (mut key, mut value) = (distkv_slice::empty(), distkv_slice::empty());
-    let (key_ptr, value_ptr) = (&raw mut key, &raw mut value);
+    let mut key = distkv_slice::empty();
+    let mut value = distkv_slice::empty();
+    let key_ptr = &raw mut key;
+    let value_ptr = &raw mut value;
     ok(distkv_scan_next(scan, &raw mut found, key_ptr, value_ptr, ptr::null_mut()));
     assert!(found);
     distkv_client_free(client);
@@ -162,8 +168,10 @@ fn closed_scan_returns_closed_and_clears_outputs() {
     for _ in 0..2 {
         ok(distkv_scan_close(scan));
     }
-    let (mut found, mut revision) = (true, 9);
-    let (mut key, mut value) = (slice("left"), slice("over"));
+    let mut found = true;
+    let mut revision = 9;
+    let mut key = slice("left");
+    let mut value = slice("over");
     let failed =
         distkv_scan_next(scan, &raw mut found, &raw mut key, &raw mut value, &raw mut revision);
     assert_eq!(outcome(failed), (DISTKV_CLOSED, "the handle was closed handle=`scan`".into()));

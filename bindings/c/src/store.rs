@@ -12,7 +12,7 @@ use crate::options::distkv_options;
 use crate::{bytes, guard};
 
 /// Opens a store in a directory: a node in this process, and a client over it. Closing or freeing the client stops
-/// the node. Unless the listen address is set, the node serves only this OS user. Since API version 9.
+/// the node. Without TLS, on loopback it serves only this OS user and root.
 ///
 /// @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
 ///                 for the call.
@@ -31,7 +31,7 @@ pub extern "C" fn distkv_client_open_store(
     })
 }
 
-/// Asynchronous form of distkv_client_open_store, with the same arguments. Since API version 9.
+/// Asynchronous form of distkv_client_open_store, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -43,12 +43,12 @@ pub extern "C" fn distkv_client_open_store_async(
 }
 
 fn start_node(data_dir: *const c_char, options: *const distkv_options) -> Result<Op<Node>> {
-    settings(data_dir, options)?.store_config().map(Node::start_with)
+    settings(data_dir, options)?.store_config().map(Node::start)
 }
 
 /// Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One
-/// of them runs the node, and another takes over when that one closes its client or dies. Unless the listen
-/// address is set, the node serves only this OS user. Since API version 7.
+/// of them runs the node, and another takes over when that one closes its client or dies. Without TLS, on
+/// loopback it serves only this OS user and root.
 ///
 /// @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
 ///                 for the call.
@@ -69,7 +69,7 @@ pub extern "C" fn distkv_client_open_shared(
     })
 }
 
-/// Asynchronous form of distkv_client_open_shared, with the same arguments. Since API version 7.
+/// Asynchronous form of distkv_client_open_shared, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
 #[unsafe(no_mangle)]

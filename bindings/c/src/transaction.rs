@@ -5,7 +5,7 @@ use std::ffi::c_void;
 use std::ptr;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
-use kvcore::api::{Bytes, Consistency, Entry, Error, Kind, Op, Pair, Result, Transaction};
+use kvcore::api::{Bytes, Consistency, Entry, Error, Expiry, Kind, Op, Pair, Result, Transaction};
 
 use crate::answers::{Answer, distkv_answers};
 use crate::bytes::{distkv_bytes, distkv_slice};
@@ -58,8 +58,7 @@ pub type distkv_transaction_body = Option<
 >;
 
 /// Runs a function in a transaction and commits its writes atomically. After a conflict it runs the function
-/// again, until the timeout. For an asynchronous transaction, use distkv_client_begin_transaction. Since API
-/// version 4.
+/// again, until the timeout. For an asynchronous transaction, use distkv_client_begin_transaction.
 ///
 /// @param body      The function. It is called on the calling thread.
 /// @param user_data Passed to it. May be NULL.
@@ -91,7 +90,7 @@ pub extern "C" fn distkv_transact(
 }
 
 /// Begins the first attempt of a transaction whose retry loop the caller runs. End it with
-/// distkv_transaction_commit or distkv_transaction_abort. Does not block. Since API version 4.
+/// distkv_transaction_commit or distkv_transaction_abort. Does not block.
 ///
 /// @param options     Call options (timeout, which covers all attempts), NULL for the client's defaults. Read
 ///                    during the call only.
@@ -111,7 +110,7 @@ pub extern "C" fn distkv_client_begin_transaction(
     })
 }
 
-/// Reads a key in a transaction. An absent key is not an error. Since API version 4.
+/// Reads a key in a transaction. An absent key is not an error.
 ///
 /// @param key   1 byte to 16 KiB. Borrowed for the call.
 /// @param found Receives whether the key has a value, false on failure. May be NULL.
@@ -130,7 +129,7 @@ pub extern "C" fn distkv_transaction_get(
     guard::entry_output(found, value, ptr::null_mut(), read)
 }
 
-/// Asynchronous form of distkv_transaction_get, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_transaction_get, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_value returns its result, with revision 0. Thread-safe.
 #[unsafe(no_mangle)]
@@ -150,7 +149,7 @@ fn entry(value: Option<Bytes>) -> Option<Entry> {
     value.map(|value| Entry { value, revision: 0, consistency: Consistency::Linearizable })
 }
 
-/// Reads many keys in a transaction. Since API version 4.
+/// Reads many keys in a transaction.
 ///
 /// @param keys    `count` keys, each 1 byte to 16 KiB. Borrowed for the call. May be NULL if `count` is 0.
 /// @param count   How many keys: 0 to 10,000.
@@ -169,7 +168,7 @@ pub extern "C" fn distkv_transaction_get_many(
     })
 }
 
-/// Asynchronous form of distkv_transaction_get_many, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_transaction_get_many, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -194,7 +193,7 @@ fn values(found: Vec<Option<Bytes>>) -> distkv_answers {
 }
 
 /// Reads a whole key range in a transaction. The commit conflicts if a key in the part that was read has been
-/// added, changed or deleted since. Since API version 4.
+/// added, changed or deleted since.
 ///
 /// @param options The scan's settings (prefix, start, end, reverse, limit, keys_only), NULL for all keys. Read
 ///                during the call only.
@@ -210,7 +209,7 @@ pub extern "C" fn distkv_transaction_scan(
     guard::output(answers, "answers", &|| Ok(pairs(guard::wait(|| scan(transaction, options))?)))
 }
 
-/// Asynchronous form of distkv_transaction_scan, with the same arguments. Since API version 4.
+/// Asynchronous form of distkv_transaction_scan, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -233,7 +232,7 @@ fn pairs(found: Vec<(Bytes, Bytes)>) -> distkv_answers {
     distkv_answers::new(pairs.collect(), Answer::Scanned)
 }
 
-/// Buffers a put until the commit. Does not block. Since API version 4.
+/// Buffers a put until the commit. Does not block.
 ///
 /// @param key   1 byte to 16 KiB. Copied.
 /// @param value 0 bytes to 8 MiB. Copied.
@@ -246,11 +245,15 @@ pub extern "C" fn distkv_transaction_put(
     value: distkv_slice,
 ) -> *mut distkv_error {
     write(transaction, |attempt| {
-        attempt.put(bytes::copy(key, "key", KEY_BYTES)?, bytes::copy(value, "value", VALUE_BYTES)?)
+        attempt.put(
+            bytes::copy(key, "key", KEY_BYTES)?,
+            bytes::copy(value, "value", VALUE_BYTES)?,
+            Expiry::Never,
+        )
     })
 }
 
-/// Buffers a delete until the commit. Does not block. Since API version 4.
+/// Buffers a delete until the commit. Does not block.
 ///
 /// @param key 1 byte to 16 KiB. Copied.
 /// @return As distkv_transaction_put.
@@ -274,12 +277,11 @@ pub(crate) fn write(
     })
 }
 
-/// Commits a transaction from distkv_client_begin_transaction. The handle must still be freed. Since API version 4.
+/// Commits a transaction from distkv_client_begin_transaction. The handle must still be freed.
 ///
 /// @param next Receives NULL if the transaction committed, and on failure. After a conflict it receives the next
 ///             attempt: repeat the reads and writes on it, and free it with distkv_transaction_free.
-/// @return As distkv_client_put; DISTKV_CONFLICT if conflicts last until the timeout; DISTKV_UNSUPPORTED below
-/// feature level 3; the error of an earlier failed write. Thread-safe.
+/// @return As distkv_client_put; DISTKV_CONFLICT if conflicts last until the timeout; the error of an earlier failed write. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_transaction_commit(
     transaction: *const distkv_transaction,
@@ -288,8 +290,7 @@ pub extern "C" fn distkv_transaction_commit(
     guard::nullable_output(next, "next", &|| next_attempt(guard::wait(|| commit(transaction))?))
 }
 
-/// Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes. Since
-/// API version 4.
+/// Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -307,7 +308,6 @@ fn commit(transaction: *const distkv_transaction) -> Result<Op<Option<Transactio
 
 /// Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were
 /// consistent. Call it before acting on a failure that depends on those reads. The handle must still be freed.
-/// Since API version 4.
 ///
 /// @param next Receives NULL if the reads were consistent, and on failure. Otherwise it receives the next attempt,
 ///             as from distkv_transaction_commit.
@@ -320,8 +320,7 @@ pub extern "C" fn distkv_transaction_abort(
     guard::nullable_output(next, "next", &|| next_attempt(guard::wait(|| abort(transaction))?))
 }
 
-/// Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes. Since
-/// API version 4.
+/// Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes.
 ///
 /// @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -336,7 +335,7 @@ fn abort(transaction: *const distkv_transaction) -> Result<Op<Option<Transaction
 }
 
 /// Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
-/// is complete. Since API version 4.
+/// is complete.
 ///
 /// @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -354,8 +353,7 @@ fn next_attempt(next: Option<Transaction>) -> Result<Option<distkv_transaction>>
 }
 
 /// Frees a transaction without blocking. If no commit was started, nothing is written. NULL does nothing; neither
-/// does a transaction created before a fork, in the child. No other thread may be using the handle. Since API
-/// version 4.
+/// does a transaction created before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_transaction_free(transaction: *mut distkv_transaction) {
     handles::free(transaction, |transaction| transaction.attempt.destroy(|_| Ok(())));

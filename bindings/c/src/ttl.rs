@@ -19,7 +19,7 @@ use crate::{bytes, guard};
 /// Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
 /// validates it, and rejects it together with a lease. So do distkv_client_put_many and distkv_client_update. An increment
 /// sets the TTL only if the key has no expiry. Other calls that write values return
-/// DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
+/// DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before.
 ///
 /// Worker: how long a claim outlasts a worker that has crashed; at least 100. Default: 30 s.
 ///
@@ -33,7 +33,7 @@ pub extern "C" fn distkv_options_set_ttl_ms(
 }
 
 /// Like distkv_batch_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Only
-/// distkv_client_commit accepts such a batch, and it validates the TTL. Since API version 5.
+/// distkv_client_commit accepts such a batch, and it validates the TTL.
 ///
 /// @return As distkv_batch_put.
 #[unsafe(no_mangle)]
@@ -46,8 +46,7 @@ pub extern "C" fn distkv_batch_put_ttl(
     many::add_put(batch, key, value, Expiry::After(Duration::from_millis(ttl_ms)))
 }
 
-/// Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Since API
-/// version 5.
+/// Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit.
 ///
 /// @return As distkv_transaction_put.
 #[unsafe(no_mangle)]
@@ -61,8 +60,7 @@ pub extern "C" fn distkv_transaction_put_ttl(
 }
 
 /// Call: whether the key of a put, put_many, update or increment keeps its TTL or lease, or becomes permanent. Keeping
-/// needs feature level 8, and cannot be combined with a TTL or lease. Default: it becomes permanent, and the client
-/// logs a warning the first time that an update or increment removes an expiry. Since API version 10.
+/// cannot be combined with a TTL or lease. Default: true for an update or increment without a TTL, otherwise false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -73,8 +71,7 @@ pub extern "C" fn distkv_options_set_keep_ttl(
     assign(options, |options| options.keep_ttl = Some(keep_ttl))
 }
 
-/// Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch. Since
-/// API version 10.
+/// Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch.
 ///
 /// @return As distkv_batch_put.
 #[unsafe(no_mangle)]
@@ -86,7 +83,7 @@ pub extern "C" fn distkv_batch_put_keep_ttl(
     many::add_put(batch, key, value, Expiry::Keep)
 }
 
-/// Like distkv_transaction_put, for a key that keeps its TTL or lease. Since API version 10.
+/// Like distkv_transaction_put, for a key that keeps its TTL or lease.
 ///
 /// @return As distkv_transaction_put.
 #[unsafe(no_mangle)]
@@ -99,7 +96,7 @@ pub extern "C" fn distkv_transaction_put_keep_ttl(
 }
 
 /// Reads an integer, and buffers its sum with `by`; see distkv_client_increment. The key keeps its TTL or lease unless
-/// keep_ttl is false. After a failure the commit fails too. Since API version 10.
+/// keep_ttl is false. After a failure the commit fails too.
 ///
 /// @param key     1 byte to 16 KiB. Borrowed for the call.
 /// @param options Call options (ttl or keep_ttl), or NULL. Read during the call only.
@@ -116,7 +113,8 @@ pub extern "C" fn distkv_transaction_increment(
     guard::scalar_output(value, || guard::wait(|| increment(transaction, key, by, options)))
 }
 
-/// Asynchronous form of distkv_transaction_increment. It must complete before the commit. Since API version 10.
+/// Asynchronous form of distkv_transaction_increment. If it has not completed before the commit, or was
+/// cancelled, the commit returns DISTKV_INVALID_ARGUMENT and writes nothing.
 ///
 /// @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -149,11 +147,11 @@ pub(crate) fn put_expiring(
 ) -> *mut distkv_error {
     transaction::write(transaction, |attempt| {
         let key = bytes::copy(key, "key", KEY_BYTES)?;
-        attempt.put_with(key, bytes::copy(value, "value", VALUE_BYTES)?, expiry)
+        attempt.put(key, bytes::copy(value, "value", VALUE_BYTES)?, expiry)
     })
 }
 
-/// Reads the time until a key expires. An absent key is not an error. Since API version 5.
+/// Reads the time until a key expires. An absent key is not an error.
 ///
 /// @param key          1 byte to 16 KiB. Borrowed for the call.
 /// @param options      Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -162,7 +160,7 @@ pub(crate) fn put_expiring(
 ///                     if it is absent and on failure. May be NULL.
 /// @param leased       Receives whether the key is attached to a lease, false on failure. May be NULL.
 /// @param revision     Receives the key's revision, 0 if it is absent and on failure. May be NULL.
-/// @return As distkv_client_get; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+/// @return As distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_ttl(
     client: *const distkv_client,
@@ -176,7 +174,7 @@ pub extern "C" fn distkv_client_ttl(
     report(found, remaining_ms, leased, revision, &|| guard::wait(|| ttl(client, key, options)))
 }
 
-/// Asynchronous form of distkv_client_ttl, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_ttl, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_ttl returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -189,7 +187,7 @@ pub extern "C" fn distkv_client_ttl_async(
 }
 
 /// Takes the result of distkv_client_ttl_async. Blocks until the future is complete. The outputs are those of
-/// distkv_client_ttl. Since API version 5.
+/// distkv_client_ttl.
 ///
 /// @return As distkv_client_ttl; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
 #[unsafe(no_mangle)]
@@ -220,8 +218,10 @@ fn report(
     read: &dyn Fn() -> Result<Option<Ttl>>,
 ) -> *mut distkv_error {
     guard::call(|| {
-        let (found, leased) = (Out::optional(found, false), Out::optional(leased, false));
-        let (remaining_ms, revision) = (Out::optional(remaining_ms, 0), Out::optional(revision, 0));
+        let found = Out::optional(found, false);
+        let leased = Out::optional(leased, false);
+        let remaining_ms = Out::optional(remaining_ms, 0);
+        let revision = Out::optional(revision, 0);
         if let Some(ttl) = read()? {
             found.set(true);
             remaining_ms.set(ttl.remaining.map_or(u64::MAX, to_ms));
@@ -237,13 +237,13 @@ pub(crate) fn to_ms(time: Duration) -> u64 {
 }
 
 /// Sets or renews the TTL of a key. Its value and revision stay, and watches get no event. An absent key is not an
-/// error. Since API version 5.
+/// error.
 ///
 /// @param key     1 byte to 16 KiB. Borrowed for the call.
 /// @param ttl_ms  Milliseconds from now, from 1 to 100 years.
 /// @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call only.
 /// @param existed Receives whether the key exists, false on failure. May be NULL.
-/// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+/// @return As distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_set_ttl(
     client: *const distkv_client,
@@ -255,7 +255,7 @@ pub extern "C" fn distkv_client_set_ttl(
     guard::scalar_output(existed, || guard::wait(|| set_ttl(client, key, Some(ttl_ms), options)))
 }
 
-/// Asynchronous form of distkv_client_set_ttl, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_set_ttl, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -268,8 +268,7 @@ pub extern "C" fn distkv_client_set_ttl_async(
     distkv_future::begin(|| set_ttl(client, key, Some(ttl_ms), options), Ok)
 }
 
-/// Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl. Since
-/// API version 5.
+/// Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl.
 ///
 /// @return As distkv_client_set_ttl.
 #[unsafe(no_mangle)]
@@ -282,7 +281,7 @@ pub extern "C" fn distkv_client_clear_ttl(
     guard::scalar_output(existed, || guard::wait(|| set_ttl(client, key, None, options)))
 }
 
-/// Asynchronous form of distkv_client_clear_ttl, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_clear_ttl, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
 #[unsafe(no_mangle)]

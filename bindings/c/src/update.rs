@@ -4,7 +4,7 @@
 use std::ffi::c_void;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
-use kvcore::api::{Bytes, Entry, Result};
+use kvcore::api::{Bytes, Entry, Result, UpdateOptions};
 
 use crate::bytes::{self, distkv_slice};
 use crate::client::distkv_client;
@@ -54,7 +54,7 @@ pub extern "C" fn distkv_update_put(update: *mut distkv_update, value: distkv_sl
 /// @param key       1 byte to 16 KiB. Borrowed for the call.
 /// @param change    The function. It is called on the calling thread, and may use the client itself.
 /// @param user_data Passed to it. May be NULL.
-/// @param options   Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+/// @param options   Call options (timeout, ttl or keep_ttl), NULL for the client's defaults.
 ///                  Read during the call only.
 /// @param revision  Receives the revision of the new value; 0 if the function set none, and on failure. May be
 ///                  NULL.
@@ -75,8 +75,11 @@ pub extern "C" fn distkv_client_update(
         let change = change.ok_or_else(|| handles::null_argument("change"))?;
         let compute = |found| compute_value(change, found, user_data);
         let ttl = distkv_options::ttl_options(options)?;
-        let updated =
-            client.update_here_with(key, compute, ttl, distkv_options::for_call(options))?;
+        let updated = client.update_here(
+            key,
+            compute,
+            UpdateOptions { call: distkv_options::for_call(options), ttl },
+        )?;
         Ok(updated.unwrap_or(0))
     })
 }
@@ -106,7 +109,11 @@ pub extern "C" fn distkv_client_update_async(
         let change = change.ok_or_else(|| handles::null_argument("change"))?;
         let compute = move |found| compute_value(change, found, context.get());
         let ttl = distkv_options::ttl_options(options)?;
-        Ok(client.update_apart_with(key, compute, ttl, distkv_options::for_call(options)))
+        Ok(client.update_apart(
+            key,
+            compute,
+            UpdateOptions { call: distkv_options::for_call(options), ttl },
+        ))
     };
     distkv_future::begin(start, |revision| Ok(revision.unwrap_or(0)))
 }

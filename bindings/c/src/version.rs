@@ -9,10 +9,10 @@ use kvcore::api::{Error, Kind, Result};
 /// and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
 /// of misbehaving.
 // BEGIN GENERATED: c_version
-pub const DISTKV_API_VERSION: u32 = 14;
+pub const DISTKV_API_VERSION: u32 = 15;
 // END GENERATED
 
-/// The version of the library, such as "0.1.0". The string is static; do not free it. This function will never
+/// The version of the library, such as "0.5.0". The string is static; do not free it. This function will never
 /// change. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_version() -> *const c_char {

@@ -30,7 +30,6 @@ impl distkv_watch {
 }
 
 /// Watch: the one key to watch (copied, 1 byte to 16 KiB). A watch needs either this or distkv_options_set_prefix.
-/// Since API version 5.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -45,7 +44,7 @@ pub extern "C" fn distkv_options_set_key(
 }
 
 /// Watch: deliver the existing keys in key order first, and then the changes, with no gap. Ignored if a cursor is
-/// set. Default: false. Since API version 5.
+/// set. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -57,7 +56,7 @@ pub extern "C" fn distkv_options_set_initial(
 }
 
 /// Watch: deliver one extra event (distkv_event_synced) when the watch has caught up with the state at its start.
-/// Default: false. Since API version 5.
+/// Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -69,7 +68,7 @@ pub extern "C" fn distkv_options_set_mark_synced(
 }
 
 /// Watch: resume after this cursor (copied), from distkv_event_cursor or distkv_watch_cursor of a watch on the same
-/// key or prefix and cluster. It is validated when the watch is opened. Default: start now. Since API version 5.
+/// key or prefix and cluster. It is validated when the watch is opened. Default: start now.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -85,14 +84,13 @@ pub extern "C" fn distkv_options_set_cursor(
     })
 }
 
-/// Opens a watch, and blocks until it is active: every later change is delivered. Since API version 5.
+/// Opens a watch, and blocks until it is active: every later change is delivered.
 ///
 /// @param options The watch's settings: key or prefix; initial, mark_synced, cursor; timeout, which applies only to
 ///                opening. Read during the call only.
 /// @param watch   Receives the watch, NULL on failure. Free it with distkv_watch_free, before or after the client.
 /// @return As distkv_client_get; DISTKV_INVALID_ARGUMENT also without exactly one of key and prefix, and for a
-/// malformed or foreign cursor; DISTKV_NOT_FOUND if the history after the cursor is no longer kept;
-/// DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+/// malformed or foreign cursor; DISTKV_NOT_FOUND if the history after the cursor is no longer kept. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_watch(
     client: *const distkv_client,
@@ -102,7 +100,7 @@ pub extern "C" fn distkv_client_watch(
     guard::output(watch, "watch", &|| distkv_watch::new(guard::wait(|| open(client, options))?))
 }
 
-/// Asynchronous form of distkv_client_watch, with the same arguments. Since API version 5.
+/// Asynchronous form of distkv_client_watch, with the same arguments.
 ///
 /// @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -118,7 +116,7 @@ fn open(client: *const distkv_client, options: *const distkv_options) -> Result<
 }
 
 /// Takes the result of distkv_client_watch_async or distkv_client_observe_async. Blocks until the future is
-/// complete. A watch that is never taken is closed when the future is freed. Since API version 5.
+/// complete. A watch that is never taken is closed when the future is freed.
 ///
 /// @param watch Receives the watch, NULL on failure. Free it with distkv_watch_free.
 /// @return As distkv_client_watch; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -130,7 +128,7 @@ pub extern "C" fn distkv_future_get_watch(
     guard::output(watch, "watch", &|| distkv_future::take(future))
 }
 
-/// Takes the next event of a watch, and blocks until there is one. Since API version 5.
+/// Takes the next event of a watch, and blocks until there is one.
 ///
 /// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
 /// @param event      Receives the event; NULL on timeout, which is not an error, and on failure. Free it with
@@ -158,8 +156,7 @@ pub extern "C" fn distkv_watch_next(
     })
 }
 
-/// Takes the next event of a watch if one has arrived. Never blocks, and may be called inside a callback. Since API
-/// version 5.
+/// Takes the next event of a watch if one has arrived. Never blocks, and may be called inside a callback.
 ///
 /// @param event Receives the event; NULL if there is none yet, and on failure. Free it with distkv_event_free.
 /// @return As distkv_watch_next.
@@ -182,7 +179,7 @@ fn next(
 }
 
 /// Returns a future that completes when distkv_watch_try_next has an event or an error. It takes no event, so
-/// cancelling or freeing it loses none. Since API version 5.
+/// cancelling or freeing it loses none.
 ///
 /// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
@@ -191,7 +188,7 @@ pub extern "C" fn distkv_watch_ready_async(watch: *const distkv_watch) -> *mut d
 }
 
 /// Returns the position after the last event that was taken, for distkv_options_set_cursor. It also advances while
-/// nothing changes, and can be read after the watch is closed. Never blocks. Since API version 5.
+/// nothing changes, and can be read after the watch is closed. Never blocks.
 ///
 /// @param cursor Receives printable ASCII, not NUL-terminated, NULL on failure. Free it with distkv_bytes_free.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
@@ -204,7 +201,7 @@ pub extern "C" fn distkv_watch_cursor(
 }
 
 /// Closes a watch, and wakes the threads and futures that wait for it; distkv_watch_next then returns DISTKV_CLOSED.
-/// The handle must still be freed. Closing twice is not an error. Never blocks. Since API version 5.
+/// The handle must still be freed. Closing twice is not an error. Never blocks.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
@@ -214,7 +211,7 @@ pub extern "C" fn distkv_watch_close(watch: *const distkv_watch) -> *mut distkv_
 }
 
 /// Frees a watch, and closes it first if it is still open. Its events stay valid. NULL does nothing; neither does a
-/// watch opened before a fork, in the child. No other thread may be using the handle. Since API version 5.
+/// watch opened before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_watch_free(watch: *mut distkv_watch) {
     handles::free(watch, |watch| watch.0.destroy(close));

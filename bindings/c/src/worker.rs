@@ -62,15 +62,14 @@ impl StopFlags {
 pub type distkv_worker_handler =
     Option<extern "C" fn(job: *const distkv_job, user_data: *mut c_void) -> *mut distkv_error>;
 
-/// Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe. Since API version 13.
+/// Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_new() -> *mut distkv_worker {
     unwind::catch_or(ptr::null_mut(), || handles::into_raw(distkv_worker(Arc::default())))
 }
 
 /// Calls a handler for each job of the queues, which take turns. Failed jobs are retried with backoff, and outages of
-/// the store are waited out. A handler's error goes to the log callback, or to stderr if there is none. Since API
-/// version 13.
+/// the store are waited out. A handler's error goes to the log callback, or to stderr if there is none.
 ///
 /// Blocks until the worker has stopped and all handlers have returned. After its time limit or the stop timeout a
 /// handler loses its job but is not interrupted, so a long one should check distkv_job_is_lost.
@@ -102,7 +101,9 @@ pub extern "C" fn distkv_worker_run(
         // The threads use `user_data`, so they are joined even after a panic.
         let stopped = unwind::catch(|| {
             for _ in 0..options.concurrency {
-                let (worker, stop, data) = (worker.clone(), stop.clone(), UserData::new(user_data));
+                let worker = worker.clone();
+                let stop = stop.clone();
+                let data = UserData::new(user_data);
                 threads.push(spawn(move || {
                     unwind::catch(|| serve(&worker, &stop, |job| handler(job, data.get())))
                         .inspect_err(|_| worker.stop())
@@ -159,14 +160,14 @@ fn serve(
 
 /// Stops a worker permanently, also before it runs. Running handlers get the stop timeout; then their jobs are
 /// released without using up an attempt. NULL does nothing. Never blocks. Thread-safe and async-signal-safe, so a
-/// SIGTERM handler may call it. Since API version 13.
+/// SIGTERM handler may call it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_stop(worker: *const distkv_worker) {
     request(worker, |stop| &stop.graceful);
 }
 
 /// As distkv_worker_stop, but releases the jobs of running handlers without the stop timeout. Thread-safe and
-/// async-signal-safe. Since API version 13.
+/// async-signal-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_stop_now(worker: *const distkv_worker) {
     request(worker, |stop| &stop.now);
@@ -180,7 +181,7 @@ fn request(worker: *const distkv_worker, flag: fn(&StopFlags) -> &AtomicBool) {
     });
 }
 
-/// Frees a worker. NULL does nothing. No other thread or signal handler may be using it. Since API version 13.
+/// Frees a worker. NULL does nothing. No other thread or signal handler may be using it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_worker_free(worker: *mut distkv_worker) {
     handles::free(worker, drop);

@@ -19,7 +19,7 @@ impl distkv_options {
 }
 
 /// Claim or worker: the delay after a job's first failure. It doubles with each attempt, and jitter takes off up to
-/// half. Default: none for a claim, 1 s for a worker. Since API version 13.
+/// half. Default: 1 s.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -33,7 +33,7 @@ pub extern "C" fn distkv_options_set_backoff_ms(
     })
 }
 
-/// Claim or worker: the delay at which the backoff stops doubling. Default: 10 minutes. Since API version 13.
+/// Claim or worker: the delay at which the backoff stops doubling. Default: 10 minutes.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -47,7 +47,7 @@ pub extern "C" fn distkv_options_set_max_backoff_ms(
     })
 }
 
-/// Worker: how many handlers run at once, each on its own thread; 1 to 4,096. Default: 1. Since API version 13.
+/// Worker: how many handlers run at once, each on its own thread; 1 to 4,096. Default: 1.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -58,7 +58,7 @@ pub extern "C" fn distkv_options_set_concurrency(
     assign(options, |options| options.worker.concurrency = concurrency)
 }
 
-/// Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes. Since API version 13.
+/// Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -69,8 +69,7 @@ pub extern "C" fn distkv_options_set_time_limit_ms(
     assign(options, |options| options.worker.time_limit = Duration::from_millis(time_limit_ms))
 }
 
-/// Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s. Since API
-/// version 13.
+/// Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]

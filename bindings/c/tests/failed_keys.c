@@ -1,24 +1,11 @@
-/* A multi-key write that fails for its keys fails the check, and warns if nothing asks for the errors. */
-
-#define _POSIX_C_SOURCE 200809L /* NOLINT(bugprone-reserved-identifier) */
-
-#include <unistd.h>
+/* A multi-key call that has failed for all its keys returns an error, also by partition. */
 
 #include "expect.h"
 
-/* Frees the answers, and returns whether that wrote a warning to stderr. */
-static bool warns_on_free(distkv_answers *answers)
+static void check_failed(distkv_error *error, distkv_answers *const *answers)
 {
-    char output[1024];
-    FILE *file = tmpfile();
-    int saved = dup(STDERR_FILENO);
-    CHECK(file != NULL && saved >= 0 && dup2(fileno(file), STDERR_FILENO) >= 0);
-    distkv_answers_free(answers);
-    CHECK(dup2(saved, STDERR_FILENO) >= 0 && close(saved) == 0);
-    rewind(file);
-    output[fread(output, 1, sizeof output - 1, file)] = '\0';
-    CHECK(fclose(file) == 0);
-    return strstr(output, "distkv_answers_check") != NULL;
+    CHECK(error != NULL && distkv_error_retryable(error) && *answers == NULL);
+    distkv_error_free(error);
 }
 
 int main(void)
@@ -33,21 +20,19 @@ int main(void)
     OK(distkv_client_open(address, NULL, &client));
     OK(distkv_client_put_many(client, keys, keys, 2, NULL, &answers));
     OK(distkv_answers_check(answers));
-    CHECK(!warns_on_free(answers));
+    distkv_answers_free(answers);
 
     distkv_node_free(node);
     distkv_options *options = distkv_options_new();
     OK(distkv_options_set_timeout_ms(options, 200));
-    OK(distkv_client_put_many(client, keys, keys, 2, options, &answers));
-    distkv_error *error = distkv_answers_check(answers);
-    CHECK(distkv_error_retryable(error));
-    distkv_error_free(error);
-    CHECK(!warns_on_free(answers));
-
     distkv_batch *batch = distkv_batch_new();
     OK(distkv_batch_delete(batch, keys[0]));
-    OK(distkv_client_batch(client, batch, options, &answers));
-    CHECK(warns_on_free(answers));
+    for (int by_partition = 0; by_partition < 2; by_partition++) {
+        OK(distkv_options_set_by_partition(options, by_partition));
+        check_failed(distkv_client_put_many(client, keys, keys, 2, options, &answers), &answers);
+        check_failed(distkv_client_batch(client, batch, options, &answers), &answers);
+        check_failed(distkv_client_get_many(client, keys, 2, options, &answers), &answers);
+    }
     distkv_batch_free(batch);
     distkv_options_free(options);
     distkv_client_free(client);

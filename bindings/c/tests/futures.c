@@ -232,6 +232,7 @@ static void opening(void)
     distkv_future_free(future);
     OK(distkv_node_address(first, &address));
     OK(distkv_options_add_join(options, address));
+    OK(distkv_options_set(options, "in_memory", "true"));
     future = distkv_node_open_async(options);
     OK(distkv_future_get_node(future, &second));
     distkv_future_free(future);

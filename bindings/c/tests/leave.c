@@ -61,6 +61,7 @@ static distkv_node *start(const char *join)
     ok(distkv_options_set_partitions(options, 4), "partitions");
     if (join != NULL) {
         ok(distkv_options_add_join(options, join), "join");
+        ok(distkv_options_set(options, "in_memory", "true"), "in_memory");
     }
     ok(distkv_node_open(options, &node), "open");
     distkv_options_free(options);

@@ -78,8 +78,8 @@ static void warns_on_stderr_without_a_callback(void)
     FILE *captured = tmpfile();
     int saved = dup(STDERR_FILENO);
 
-    OK(distkv_options_set(options, "listen", "0.0.0.0:0"));
-    OK(distkv_options_set(options, "advertise", "127.0.0.1:1"));
+    OK(distkv_options_set(options, "secret", "0123456789abcdef0123456789abcdef"));
+    OK(distkv_options_set(options, "allow_plaintext", "true"));
     CHECK(captured != NULL && dup2(fileno(captured), STDERR_FILENO) >= 0);
     distkv_error *opened = distkv_node_open(options, &node);
     CHECK(dup2(saved, STDERR_FILENO) >= 0 && close(saved) == 0);
@@ -87,7 +87,7 @@ static void warns_on_stderr_without_a_callback(void)
     distkv_node_free(node);
     distkv_options_free(options);
     CHECK(fseek(captured, 0, SEEK_SET) == 0 && fgets(line, sizeof line, captured) != NULL);
-    CHECK(strstr(line, "beyond loopback without TLS") != NULL && fclose(captured) == 0);
+    CHECK(strstr(line, "allow_plaintext gives full access") != NULL && fclose(captured) == 0);
 }
 
 int main(void)

@@ -151,7 +151,7 @@ static void batches(distkv_client *client)
     distkv_answers_free(answers);
 }
 
-/* What goes wrong with one key is its own answer. */
+/* A failed read of several keys is an error of the call. */
 static void errors(distkv_client *client, distkv_node *node)
 {
     distkv_options *options = distkv_options_new();
@@ -159,16 +159,12 @@ static void errors(distkv_client *client, distkv_node *node)
 
     ok(distkv_node_close(node), "close");
     ok(distkv_options_set_timeout_ms(options, 200), "timeout");
-    ok(distkv_client_get_many(client, key_slices, 2, options, &answers), "get_many");
-    for (size_t i = 0; i < 2; i++) {
-        distkv_error *error = distkv_answers_error(answers, i);
-        int code = distkv_error_code(error);
-        check(code == DISTKV_UNAVAILABLE || code == DISTKV_TIMEOUT, "nobody is there to ask");
-        check(distkv_error_retryable(error), "later somebody may be");
-        distkv_error_free(error);
-        check(!distkv_answers_found(answers, i), "nothing is found");
-    }
-    distkv_answers_free(answers);
+    distkv_error *error = distkv_client_get_many(client, key_slices, 2, options, &answers);
+    int code = distkv_error_code(error);
+    check(code == DISTKV_UNAVAILABLE || code == DISTKV_TIMEOUT, "nobody is there to ask");
+    check(distkv_error_retryable(error), "later somebody may be");
+    distkv_error_free(error);
+    check(answers == NULL, "there are no answers");
     distkv_options_free(options);
 }
 

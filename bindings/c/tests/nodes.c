@@ -46,6 +46,7 @@ int main(void)
     options = distkv_options_new();
     OK(distkv_node_address(first, &address));
     OK(distkv_options_add_join(options, address));
+    OK(distkv_options_set(options, "in_memory", "true"));
     OK(distkv_node_open(options, &second));
     distkv_options_free(options);
 

@@ -144,7 +144,10 @@ int main(void)
     distkv_node *node;
     options = distkv_options_new();
     OK(distkv_options_set_timeout_ms(options, 120000));
-    OK(distkv_node_open(NULL, &node));
+    distkv_options *partitioned = distkv_options_new();
+    OK(distkv_options_set_partitions(partitioned, 8));
+    OK(distkv_node_open(partitioned, &node));
+    distkv_options_free(partitioned);
     OK(distkv_node_client(node, &client));
     concurrent_transfers_lose_no_update();
     a_failure_commits_nothing();

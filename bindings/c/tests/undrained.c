@@ -12,6 +12,7 @@ static distkv_node *open_node(const char *join)
     if (join != NULL) {
         OK(distkv_options_add_join(options, join));
         OK(distkv_options_set(options, "ephemeral", "true"));
+        OK(distkv_options_set(options, "in_memory", "true"));
     }
     OK(distkv_node_open(options, &node));
     distkv_options_free(options);

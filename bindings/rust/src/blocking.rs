@@ -36,7 +36,8 @@ pub(crate) fn wait_for<T>(
         return Some(result);
     }
     let unpark = Arc::new(Unpark { thread: thread::current(), woken: false.into() });
-    let (waker, started) = (Waker::from(unpark.clone()), Instant::now());
+    let waker = Waker::from(unpark.clone());
+    let started = Instant::now();
     loop {
         if let Poll::Ready(result) = Pin::new(&mut *future).poll(&mut Context::from_waker(&waker)) {
             return Some(result);

@@ -32,10 +32,10 @@ pub fn builder() -> Builder {
 ///
 /// ```
 /// # #[tokio::main] async fn main() -> distkv::Result<()> {
-/// let first = distkv::builder().listen("127.0.0.1:0").open().await?;
+/// let first = distkv::builder().open().await?;
 /// let address = first.node().unwrap().address();
 ///
-/// let second = distkv::builder().join([address]).set("memory_limit", "64MiB").open().await?;
+/// let second = distkv::builder().join([address]).set("in_memory", true).open().await?;
 /// first.put("city", "Vienna").await?;
 /// assert_eq!(second.get("city").await?.unwrap(), "Vienna");
 /// # Ok(()) }
@@ -47,8 +47,10 @@ pub fn builder() -> Builder {
 /// # async fn start() -> distkv::Result<()> {
 /// let db = distkv::builder()
 ///     .data_dir("/var/lib/shop")
+///     .set("cluster_name", "shop")
 ///     .set("peers", "shop-peers:7400")
 ///     .set("secret_file", "/run/secrets/shop")
+///     .set("archive", "s3://bucket/shop")
 ///     .open()
 ///     .await?;
 /// // Serve until SIGTERM, for which distkv installs no handler. Then:
@@ -60,12 +62,13 @@ pub fn builder() -> Builder {
 pub struct Builder(Vec<(String, SettingValue)>);
 
 impl Builder {
-    /// Keeps the data in this directory. Default: in memory.
+    /// Keeps the data in this directory. Default: in memory, which a cluster member must confirm with `in_memory`.
     pub fn data_dir(self, directory: impl AsRef<Path>) -> Builder {
         self.set("data_dir", directory.as_ref().to_owned())
     }
 
-    /// Listens for members and clients on `IP:PORT`. Default: a free loopback port, for this OS user only.
+    /// Listens for members and clients on `IP:PORT`. Beyond loopback, it needs TLS or `allow_plaintext`. Default: a free
+    /// loopback port.
     pub fn listen(self, address: impl ToString) -> Builder {
         self.set("listen", address.to_string())
     }
@@ -77,7 +80,7 @@ impl Builder {
 
     /// Joins the cluster of any of these `HOST:PORT`. A name stands for all its addresses.
     pub fn join(self, addresses: impl IntoIterator<Item = impl ToString>) -> Builder {
-        self.set("join", Vec::from_iter(addresses.into_iter().map(|it| it.to_string())))
+        self.set("join", Vec::from_iter(addresses.into_iter().map(|address| address.to_string())))
     }
 
     /// Creates the cluster once this many nodes at the `join` addresses are up, unless one of them belongs to a cluster.
@@ -114,7 +117,7 @@ impl Builder {
         Pending(Lazy::new(async move |()| {
             let options = self.settings(SettingScope::Node)?.store_config()?;
             let into_db = |node: Node| Ok(Db::new(node.client()?, Some(node), None));
-            Starting { op: run(Node::start_with(options)), into_db }.finish().await
+            Starting { op: run(Node::start(options)), into_db }.finish().await
         }))
     }
 
@@ -169,6 +172,8 @@ impl<T: Send + 'static> Drop for Starting<T> {
 /// Shows only the names, because a value may be a token.
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Builder").field(&Vec::from_iter(self.0.iter().map(|it| &it.0))).finish()
+        f.debug_tuple("Builder")
+            .field(&Vec::from_iter(self.0.iter().map(|setting| &setting.0)))
+            .finish()
     }
 }

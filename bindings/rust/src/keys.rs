@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvcore::api::{Bytes, Entry, Result, Step, Ttl};
+use kvcore::api::{Bytes, DeleteOptions, Entry, PutOptions, Result, Step, Ttl, UpdateOptions};
 
 use crate::call::{Delete, Increment, Options, Put, Read, SetTtl, Update};
 use crate::db::Db;
@@ -41,25 +41,25 @@ impl Db {
     /// Sets the value of a key, and returns its new revision once a quorum has stored it. Without an option of [`Put`]
     /// for its expiry, the key becomes permanent.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Put {
-        let (key, value) = (copy(key), value.into_value());
+        let key = copy(key);
+        let value = value.into_value();
         Put(Lazy::on(self, async move |db, Options { expiry, fence, call, .. }| {
-            run(db.raw().put_with(key, value?, expiry.resolve()?, fence, call)).await
+            run(db.raw().put(key, value?, PutOptions { call, expiry: expiry.resolve()?, fence }))
+                .await
         }))
     }
 
     /// Deletes a key, and returns whether it existed.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         let key = copy(key);
-        Delete(
-            self.forward(|client, Options { fence, call, .. }| {
-                client.delete_with(key, fence, call)
-            }),
-        )
+        Delete(self.forward(|client, Options { fence, call, .. }| {
+            client.delete(key, DeleteOptions { call, fence })
+        }))
     }
 
     /// Atomically adds to an integer that is stored as decimal text, and returns the sum. An absent key counts as 0.
     ///
-    /// Without an option of [`Increment`] for its expiry, the key becomes permanent, with a warning if it was not.
+    /// Without an option of [`Increment`] for its expiry, the key keeps its TTL or lease.
     /// Another value or an overflow is [`InvalidArgument`](crate::Kind::InvalidArgument).
     ///
     /// ```
@@ -73,14 +73,14 @@ impl Db {
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Increment {
         let key = copy(key);
         Increment(self.forward(move |client, Options { ttl, call, .. }| {
-            client.increment_with(key, by, ttl, call)
+            client.increment(key, by, UpdateOptions { call, ttl })
         }))
     }
 
     /// Atomically replaces a value with the result of `change`, and returns the new revision. If `change` returns
     /// `None` or fails, the key is unchanged. `change` runs again after a conflict, until the timeout.
     ///
-    /// Without an option of [`Update`] for its expiry, the key becomes permanent, with a warning if it was not.
+    /// Without an option of [`Update`] for its expiry, the key keeps its TTL or lease.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> distkv::Result<()> {
@@ -96,7 +96,8 @@ impl Db {
     ) -> Update<'a> {
         let key = copy(key);
         Update(Lazy::on(self, async move |db, Options { ttl, call, .. }| {
-            let (update, mut new) = (db.raw().begin_update_with(key, ttl, call), None);
+            let update = db.raw().begin_update(key, UpdateOptions { call, ttl });
+            let mut new = None;
             loop {
                 let old = match run(update.next(new)).await? {
                     Step::Found(entry) => entry.map(|entry| entry.value),
@@ -115,7 +116,8 @@ impl Db {
 
     /// Gives a key a new TTL, or with `None` makes it permanent. Returns whether it exists. Its revision stays the same.
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: impl Into<Option<Duration>>) -> SetTtl {
-        let (key, ttl) = (copy(key), ttl.into());
+        let key = copy(key);
+        let ttl = ttl.into();
         SetTtl(self.forward(move |client, Options { call, .. }| client.set_ttl(key, ttl, call)))
     }
 }

@@ -34,7 +34,7 @@ impl Db {
     /// Creates a lease that lasts for `ttl`, at least 0.1 s, after each renewal.
     pub fn lease(&self, ttl: Duration) -> CreateLease {
         CreateLease(Lazy::on(self, async move |db, options| {
-            Ok(Lease { lease: run(db.raw().lease_with(ttl, options)).await?, _db: db })
+            Ok(Lease { lease: run(db.raw().lease(ttl, options)).await?, _db: db })
         }))
     }
 

@@ -94,7 +94,7 @@ pub use json::{FromJson, Json};
 pub use kvcore::api as raw;
 pub use kvcore::api::{
     Bytes, Changed, Consistency, DeadJob, Entry, Error, Event, Fence, Kind, LeaseId, Pair, Prefer,
-    QueueInfo, QueueStats, Result, Revision, SettingValue, Ttl, VERSION,
+    QueueInfo, QueueStats, Reason, Result, Revision, SettingValue, Ttl, VERSION,
 };
 pub use lease::Lease;
 pub use lock::Lock;

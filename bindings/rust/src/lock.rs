@@ -36,7 +36,7 @@ impl Db {
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Acquire<Lock> {
         let name = copy(name);
         Acquire(Lazy::on(self, async move |db, AcquireOptions { ttl, wait, lock }| {
-            Ok(Lock { lock: run(db.raw().lock_with(name, ttl, wait, lock)).await?, _db: db })
+            Ok(Lock { lock: run(db.raw().lock(name, ttl, wait, lock)).await?, _db: db })
         }))
     }
 
@@ -53,7 +53,7 @@ impl Db {
     pub fn try_lock(&self, name: impl AsRef<[u8]>) -> Acquire<Option<Lock>> {
         let name = copy(name);
         Acquire(Lazy::on(self, async move |db, AcquireOptions { ttl, lock, .. }| {
-            let lock = run(db.raw().try_lock_with(name, ttl, lock)).await?;
+            let lock = run(db.raw().try_lock(name, ttl, lock)).await?;
             Ok(lock.map(|lock| Lock { lock, _db: db }))
         }))
     }
@@ -72,9 +72,10 @@ impl Db {
     /// # Ok(()) }
     /// ```
     pub fn campaign(&self, election: impl AsRef<[u8]>, value: impl IntoValue) -> Acquire<Lock> {
-        let (name, value) = (copy(election), value.into_value());
+        let name = copy(election);
+        let value = value.into_value();
         Acquire(Lazy::on(self, async move |db, AcquireOptions { ttl, wait, lock }| {
-            let lock = run(db.raw().campaign_with(name, value?, ttl, wait, lock)).await?;
+            let lock = run(db.raw().campaign(name, value?, ttl, wait, lock)).await?;
             Ok(Lock { lock, _db: db })
         }))
     }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use kvcore::api::{Bytes, Change, Changed, Error, Expiry, Kind, Result};
+use kvcore::api::{
+    BatchOptions, Bytes, Change, Changed, CommitOptions, Error, Expiry, Kind, Result,
+};
 
 use crate::call::{
     Batch, Commit, ExpiryOptions, GetMany, Options, PutMany, expiry_options, options,
@@ -60,7 +62,7 @@ impl fmt::Debug for Write {
 ///
 /// A call takes up to 10,000 keys and writes up to 16 MiB. Its results are in the order of the keys.
 impl Db {
-    /// Returns the values of many keys. They are not from one point in time: use a transaction for that.
+    /// Returns the values of many keys. They are those of one instant, unless the read is stale or by partition.
     pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> GetMany {
         let keys = keys.into_iter().map(copy).collect();
         GetMany(Lazy::on(self, async move |db, Options { by_partition, call, .. }| {
@@ -68,11 +70,15 @@ impl Db {
                 true => db.raw().get_many_by_partition(keys, call),
                 false => db.raw().get_many(keys, call),
             });
-            Ok(entries.await?.into_iter().map(|entry| Ok(entry?.map(|it| it.value))).collect())
+            Ok(entries
+                .await?
+                .into_iter()
+                .map(|entry| Ok(entry?.map(|entry| entry.value)))
+                .collect())
         }))
     }
 
-    /// Sets the values of many keys. It is not atomic; see [`batch`](Db::batch).
+    /// Sets the values of many keys, all or none; see [`batch`](Db::batch).
     pub fn put_many(
         &self,
         pairs: impl IntoIterator<Item = (impl AsRef<[u8]>, impl IntoValue)>,
@@ -80,7 +86,9 @@ impl Db {
         let puts = pairs.into_iter().map(|(key, value)| Write::put(key, value).without_expiry());
         let puts = puts.collect::<Result<_>>();
         PutMany(Lazy::on(self, async move |db, Options { expiry, by_partition, call, .. }| {
-            let results = run(db.raw().batch_with(puts?, expiry.resolve()?, by_partition, call));
+            let results = run(db
+                .raw()
+                .batch(puts?, BatchOptions { call, expiry: expiry.resolve()?, by_partition }));
             let revision = |changed: Result<_>| match changed? {
                 Changed::Put { revision } => Ok(revision),
                 Changed::Deleted { .. } => Err(Error::internal("a put returned a delete result")),
@@ -89,13 +97,16 @@ impl Db {
         }))
     }
 
-    /// Applies many writes, which cannot have an expiry. It is faster than [`commit`](Db::commit), but not atomic across
-    /// partitions: it fails if any key does, and [`per_key`](Batch::per_key) tells which. If others may have been written,
+    /// Applies many writes, which cannot have an expiry. It applies all or none, unless it is
+    /// [`by_partition`](Batch::by_partition). Then it fails if any key does, and [`per_key`](Batch::per_key) tells which. If others may have been written,
     /// a retryable error becomes [`Kind::Timeout`]. Any other keeps its kind, and is [`maybe_applied`](crate::Error::maybe_applied).
     pub fn batch(&self, writes: impl IntoIterator<Item = Write>) -> Batch {
         let changes = writes.into_iter().map(Write::without_expiry).collect::<Result<_>>();
         Batch(Lazy::on(self, async move |db, Options { by_partition, call, .. }| {
-            run(db.raw().batch_with(changes?, Expiry::Never, by_partition, call)).await
+            run(db
+                .raw()
+                .batch(changes?, BatchOptions { call, by_partition, ..BatchOptions::default() }))
+            .await
         }))
     }
 
@@ -116,9 +127,10 @@ impl Db {
     /// # Ok(()) }
     /// ```
     pub fn commit(&self, writes: impl IntoIterator<Item = Write>) -> Commit {
-        let writes = writes.into_iter().map(Write::resolve).collect::<Result<_>>();
+        let writes = writes.into_iter().map(Write::resolve).collect::<Result<(Vec<_>, Vec<_>)>>();
         Commit(Lazy::on(self, async move |db, Options { checks, fence, call, .. }| {
-            run(db.raw().commit_with(checks, writes?, fence, call)).await
+            let (writes, expiries) = writes?;
+            run(db.raw().commit(checks, writes, CommitOptions { call, expiries, fence })).await
         }))
     }
 }

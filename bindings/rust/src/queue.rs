@@ -51,7 +51,7 @@ pub struct Queue {
 }
 
 /// A claimed job, renewed in the background. Dropping the last clone without [`ack`](Job::ack) is a
-/// [`retry`](Job::retry) after the claim's [backoff](Claim::backoff), by default at once.
+/// [`retry`](Job::retry) after the claim's [backoff](Claim::backoff).
 ///
 /// To make its writes happen exactly once, acknowledge it in their transaction:
 ///
@@ -107,7 +107,8 @@ impl Queue {
     /// Adds a job, unless the queue got one with the same `key`, of 1 to 1,024 bytes, within that job's
     /// [window](EnqueueOnce::window). Returns the id of either, so the call can be repeated after a timeout.
     pub fn put_once(&self, value: impl IntoValue, key: impl AsRef<[u8]>) -> EnqueueOnce {
-        let (value, key) = (value.into_value(), copy(key));
+        let value = value.into_value();
+        let key = copy(key);
         EnqueueOnce(Lazy::on(self, async move |Queue { name, db }, options: OnceOptions| {
             let EnqueueOptions { delay, call } = options.enqueue;
             let window = options.window.unwrap_or(DEDUP_WINDOW);
@@ -146,7 +147,8 @@ impl Queue {
 
     /// Moves a dead job to the end of the queue, with no attempts. Returns whether it was dead.
     pub fn requeue(&self, id: impl Into<String>) -> Call<bool> {
-        let (name, id) = (self.name.clone(), id.into());
+        let name = self.name.clone();
+        let id = id.into();
         Call(self.db.forward(|client, options| client.requeue_job(name, id, options)))
     }
 
@@ -158,7 +160,8 @@ impl Queue {
 
     /// Deletes a job in any state, and returns whether it existed.
     pub fn delete(&self, id: impl Into<String>) -> Call<bool> {
-        let (name, id) = (self.name.clone(), id.into());
+        let name = self.name.clone();
+        let id = id.into();
         Call(self.db.forward(|client, options| client.delete_job(name, id, options)))
     }
 

@@ -63,7 +63,8 @@ impl Db {
     }
 
     /// Deletes the keys with a prefix, and returns their number. It is not atomic. An empty prefix needs
-    /// [`allow_all`](DeletePrefix::allow_all).
+    /// [`allow_all`](DeletePrefix::allow_all). It leaves the keys of locks, elections and queues, unless the prefix starts with
+    /// `_locks/`, `_elections/` or `_queues/`.
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> DeletePrefix {
         let prefix = copy(prefix);
         DeletePrefix(self.forward(|client, options: Options| {

@@ -14,7 +14,8 @@ use crate::value::{IntoValue, copy};
 
 /// One attempt of a strictly serializable transaction, given to the closure of [`Db::transact`].
 ///
-/// Writes are buffered until the closure returns `Ok`, and its reads see them. Like all calls, they must be awaited.
+/// Writes are buffered until the closure returns `Ok`, and its reads see them. Like all calls, they must be awaited:
+/// if the closure has made a call and not awaited it, the transaction fails and commits nothing.
 /// Reads take no locks and may be inconsistent with each other. Such an attempt runs again, and its result, error or panic
 /// is discarded.
 ///
@@ -97,7 +98,7 @@ impl Transaction {
     /// Returns the value of a key, or `None` if it is absent.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Pending<Option<Bytes>> {
         let key = copy(key);
-        Pending(Lazy::on(&self.0, |tx, ()| run(tx.get(key))))
+        Pending(self.call(|tx, ()| run(tx.get(key))))
     }
 
     /// Returns the values of many keys, in order.
@@ -106,20 +107,21 @@ impl Transaction {
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Pending<Vec<Option<Bytes>>> {
         let keys = keys.into_iter().map(copy).collect();
-        Pending(Lazy::on(&self.0, |tx, ()| run(tx.get_many(keys))))
+        Pending(self.call(|tx, ()| run(tx.get_many(keys))))
     }
 
     /// Returns the keys with a prefix, and their values. A key that is added there before the commit is a conflict too.
     /// A transaction reads at most 10,000 keys.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> TxScan {
         let prefix = Some(copy(prefix));
-        TxScan(Lazy::on(&self.0, |tx, options| run(tx.scan(ScanOptions { prefix, ..options }))))
+        TxScan(self.call(|tx, options| run(tx.scan(ScanOptions { prefix, ..options }))))
     }
 
     /// Sets the value of a key. Without an option of [`TxPut`], the key becomes permanent.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> TxPut {
-        let (key, value) = (copy(key), value.into_value());
-        TxPut(self.write(|tx, expiry: ExpiryOptions| tx.put_with(key, value?, expiry.resolve()?)))
+        let key = copy(key);
+        let value = value.into_value();
+        TxPut(self.write(|tx, expiry: ExpiryOptions| tx.put(key, value?, expiry.resolve()?)))
     }
 
     /// Deletes a key.
@@ -128,10 +130,10 @@ impl Transaction {
         Pending(self.write(|tx, ()| tx.delete(key)))
     }
 
-    /// As [`Db::increment`], but the key keeps its expiry by default, and concurrent increments conflict.
+    /// As [`Db::increment`], but concurrent increments conflict.
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> TxIncrement {
         let key = copy(key);
-        TxIncrement(Lazy::on(&self.0, move |tx, ttl| run(tx.increment(key, by, ttl))))
+        TxIncrement(self.call(move |tx, ttl| run(tx.increment(key, by, ttl))))
     }
 
     /// Makes the commit fail with [`Conflict`](crate::Kind::Conflict), without a retry, unless this
@@ -143,7 +145,8 @@ impl Transaction {
 
     /// Adds a job to the queue with this name, and returns its id.
     pub fn enqueue(&self, queue: impl AsRef<[u8]>, value: impl IntoValue) -> TxEnqueue {
-        let (queue, value) = (copy(queue), value.into_value());
+        let queue = copy(queue);
+        let value = value.into_value();
         TxEnqueue(self.write(|tx, EnqueueOptions { delay, .. }| tx.enqueue(queue, value?, delay)))
     }
 
@@ -158,8 +161,24 @@ impl Transaction {
         &self,
         write: impl FnOnce(&api::Transaction, O) -> Result<T> + Send + 'static,
     ) -> Lazy<'static, T, O> {
+        self.call(|tx, options| {
+            std::future::ready(write(tx, options).inspect_err(|error| tx.fail(error.duplicate())))
+        })
+    }
+
+    /// A call that fails the commit unless it is polled.
+    fn call<T: Send + 'static, O: Default, F>(
+        &self,
+        start: impl FnOnce(&api::Transaction, O) -> F + Send + 'static,
+    ) -> Lazy<'static, T, O>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.0.begin_call();
         Lazy::on(&self.0, |tx, options| {
-            std::future::ready(write(&tx, options).inspect_err(|error| tx.fail(error.duplicate())))
+            let started = start(&tx, options);
+            tx.end_call();
+            started
         })
     }
 }

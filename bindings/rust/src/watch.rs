@@ -62,7 +62,8 @@ impl Db {
 
     fn open_watch(&self, key: Option<Bytes>, prefix: Option<Bytes>) -> OpenWatch {
         OpenWatch(Lazy::on(self, async move |db, mut options: WatchOptions| {
-            (options.key, options.prefix) = (key, prefix);
+            options.key = key;
+            options.prefix = prefix;
             Ok(Watch::new(run(db.raw().watch(options)).await?, db))
         }))
     }

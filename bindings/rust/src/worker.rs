@@ -66,7 +66,8 @@ impl Db {
     {
         let queues = Vec::from_iter(queues.into_iter().map(copy));
         Work(Lazy::on(self, async move |db, WorkOptions { worker, mut stop }| {
-            let (db, worker) = (&db, &db.raw().worker(&queues, worker)?);
+            let worker = &db.raw().worker(&queues, worker)?;
+            let db = &db;
             let running = &mut FuturesUnordered::new();
             let _stop = StopOnDrop(worker);
             let mut next = Some(run(worker.next()));
@@ -74,7 +75,9 @@ impl Db {
                 if stop.take_if(|stop| stop.poll_unpin(context).is_ready()).is_some() {
                     worker.stop();
                 }
-                while let Some(Poll::Ready(job)) = next.as_mut().map(|it| it.poll_unpin(context)) {
+                while let Some(Poll::Ready(job)) =
+                    next.as_mut().map(|claim| claim.poll_unpin(context))
+                {
                     next = None;
                     // `stopped` reports an error too.
                     if let Ok(Some(job)) = job {

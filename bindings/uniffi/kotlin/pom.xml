@@ -6,7 +6,7 @@
 
   <groupId>io.distkv</groupId>
   <artifactId>distkv</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <name>distkv</name>
   <description>A strongly consistent, distributed key-value store inside your process</description>
   <licenses>

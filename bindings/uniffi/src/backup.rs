@@ -38,6 +38,7 @@ impl ClientHandle {
         &self,
         path: String,
         revision_floor: i64,
+        keep_tokens: Option<bool>,
         timeout_ms: Option<i64>,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<BackupInfo, CallError> {
@@ -45,6 +46,7 @@ impl ClientHandle {
             let mut options = RestoreOptions::default();
             options.revision_floor = narrow("revision_floor", revision_floor)?;
             options.timeout = optional_time("timeout", timeout_ms)?;
+            options.choose_tokens(keep_tokens);
             Ok(self.client.restore(path.into(), options))
         };
         Ok(call_unless_cancelled(cancel, start).await?.export())
@@ -59,6 +61,7 @@ pub async fn restore_directory(
     partitions: Option<i64>,
     replication_factor: Option<i64>,
     revision_floor: i64,
+    keep_tokens: Option<bool>,
     cancel: Option<Arc<Cancel>>,
 ) -> Result<BackupInfo, CallError> {
     let start = || {
@@ -66,6 +69,7 @@ pub async fn restore_directory(
         options.partitions = narrow_optional("partitions", partitions)?;
         options.replication_factor = narrow_optional("replication_factor", replication_factor)?;
         options.revision_floor = narrow("revision_floor", revision_floor)?;
+        options.choose_tokens(keep_tokens);
         Ok(api::restore(PathBuf::from(path), data_dir.into(), options))
     };
     Ok(call_unless_cancelled(cancel, start).await?.export())

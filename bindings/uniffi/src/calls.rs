@@ -30,7 +30,7 @@ impl ClientHandle {
             let key = api::Bytes::from(key);
             let ttl = api::TtlOptions::default();
             let options = options.options()?;
-            Ok(self.client.increment_with(key, by, ttl, options))
+            Ok(self.client.increment(key, by, api::UpdateOptions { call: options, ttl }))
         };
         call_unless_cancelled(cancel, start).await.map(Export::export)
     }
@@ -236,7 +236,7 @@ impl ClientHandle {
         limit: i64,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
-    ) -> Result<Vec<DeadJobFields>, CallError> {
+    ) -> Result<Vec<DeadJob>, CallError> {
         let start = || {
             let queue = api::Bytes::from(queue);
             let limit = number::narrow("limit", limit)?;
@@ -459,7 +459,7 @@ impl ClientHandle {
         &self,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
-    ) -> Result<HealthReportFields, CallError> {
+    ) -> Result<HealthReport, CallError> {
         let start = || {
             let options = options.options()?;
             Ok(self.client.health_report(options))
@@ -582,7 +582,7 @@ impl ClientHandle {
         change: ScalingChange,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
-    ) -> Result<ScalingPlanFields, CallError> {
+    ) -> Result<ScalingPlan, CallError> {
         let start = || {
             let with = with.into_iter().map(Into::into).collect();
             let without = without.iter().map(|id| id.parse()).collect::<api::Result<_>>()?;
@@ -1056,7 +1056,7 @@ pub struct Scaling {
     /// Replicas of each partition, given enough nodes: 1 to 9.
     pub replication_factor: i64,
     /// Whether partitions split by themselves. Default: true, unless the cluster was created with a partition
-    /// count or below feature level 6.
+    /// count.
     pub auto_split: bool,
     /// With `autoSplit`, a partition splits above this many stored bytes: 1 MiB to 1 TiB. Default: 1 GiB.
     pub split_size: i64,
@@ -1188,7 +1188,7 @@ impl Export<PlannedSplit> for api::PlannedSplit {
 
 /// A rebalance plan with the splits that it assumes.
 #[derive(Clone, Debug, uniffi::Record)]
-pub struct ScalingPlanFields {
+pub struct ScalingPlan {
     /// The moves after the splits.
     pub plan: Plan,
     /// The splits that have not begun, parents before their children.
@@ -1198,9 +1198,9 @@ pub struct ScalingPlanFields {
     pub blocked: Vec<String>,
 }
 
-impl Export<ScalingPlanFields> for api::ScalingPlan {
-    fn export(self) -> ScalingPlanFields {
-        ScalingPlanFields {
+impl Export<ScalingPlan> for api::ScalingPlan {
+    fn export(self) -> ScalingPlan {
+        ScalingPlan {
             plan: self.plan.export(),
             splits: self.splits.export(),
             blocked: self.blocked.export(),
@@ -1276,23 +1276,23 @@ impl Export<AccessList> for api::AccessList {
 
 /// The result of a health check.
 #[derive(Clone, Debug, uniffi::Record)]
-pub struct HealthReportFields {
+pub struct HealthReport {
     /// One sentence per problem. Empty if the cluster is healthy.
     pub problems: Vec<String>,
     /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
     pub warnings: Vec<String>,
-    /// The largest difference between the wall clocks of two reachable members; `null` from an older node.
+    /// The largest difference between the wall clocks of two reachable members.
     pub clock_skew_ms: Option<i64>,
-    /// The age of the last complete backup; `null` if none is recorded, which needs feature level 10.
+    /// The age of the last complete backup; `null` if none is recorded.
     pub backup_age_ms: Option<i64>,
     /// The archive has every write that was acknowledged this long ago; `null` without an archive, or while that
     /// is unknown.
     pub archive_lag_ms: Option<i64>,
 }
 
-impl Export<HealthReportFields> for api::HealthReport {
-    fn export(self) -> HealthReportFields {
-        HealthReportFields {
+impl Export<HealthReport> for api::HealthReport {
+    fn export(self) -> HealthReport {
+        HealthReport {
             problems: self.problems.export(),
             warnings: self.warnings.export(),
             clock_skew_ms: self.clock_skew_ms.export(),
@@ -1445,7 +1445,7 @@ impl Export<QueueInfo> for api::QueueInfo {
 
 /// A job in the dead-letter list.
 #[derive(Clone, Debug, uniffi::Record)]
-pub struct DeadJobFields {
+pub struct DeadJob {
     /// Its id.
     pub id: String,
     /// Its value.
@@ -1455,13 +1455,13 @@ pub struct DeadJobFields {
     /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
     /// consumer crashed.
     pub error: String,
-    /// When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record that.
+    /// When it was dead-lettered, in Unix milliseconds; 0 if the job was stored without it.
     pub died_at_ms: i64,
 }
 
-impl Export<DeadJobFields> for api::DeadJob {
-    fn export(self) -> DeadJobFields {
-        DeadJobFields {
+impl Export<DeadJob> for api::DeadJob {
+    fn export(self) -> DeadJob {
+        DeadJob {
             id: self.id.export(),
             value: self.value.export(),
             attempts: self.attempts.export(),

@@ -49,7 +49,7 @@ impl ClientHandle {
         settings: HashMap<String, String>,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<ClientHandle, CallError> {
-        let node = call(cancel, || store_config(data_dir, settings).map(Node::start_with)).await?;
+        let node = call(cancel, || store_config(data_dir, settings).map(Node::start)).await?;
         let client = guard(|| node.client())?;
         Ok(ClientHandle { owns_node: true, ..ClientHandle::in_process(client, node) })
     }
@@ -84,7 +84,7 @@ impl ClientHandle {
     /// `Closed`. Blocking and idempotent.
     pub fn shutdown(&self) -> Result<(), CallError> {
         Ok(guard(|| {
-            self.client.close();
+            self.client.try_close()?;
             match &self.node {
                 Some(node) if self.owns_node => node.close(),
                 _ => Ok(()),

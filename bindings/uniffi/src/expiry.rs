@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api;
+use kvcore::api::{self, DeleteOptions, PutOptions, UpdateOptions};
 
 use crate::call::{Cancel, call, call_unless_cancelled};
 use crate::client::ClientHandle;
@@ -101,8 +101,13 @@ impl ClientHandle {
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<i64, CallError> {
-        let start =
-            || Ok(self.client.increment_with(key.into(), by, ttl.try_into()?, options.options()?));
+        let start = || {
+            Ok(self.client.increment(
+                key.into(),
+                by,
+                UpdateOptions { ttl: ttl.try_into()?, call: options.options()? },
+            ))
+        };
         call_unless_cancelled(cancel, start).await
     }
 
@@ -117,9 +122,14 @@ impl ClientHandle {
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<i64, CallError> {
-        let (expiry, fence) = (expiry.try_into()?, fence.map(TryInto::try_into).transpose()?);
+        let expiry = expiry.try_into()?;
+        let fence = fence.map(TryInto::try_into).transpose()?;
         let put = || {
-            Ok(self.client.put_with(key.into(), value.into(), expiry, fence, options.options()?))
+            Ok(self.client.put(
+                key.into(),
+                value.into(),
+                PutOptions { call: options.options()?, expiry, fence },
+            ))
         };
         Ok(number::to_i64(call_unless_cancelled(cancel, put).await?))
     }
@@ -134,7 +144,9 @@ impl ClientHandle {
         cancel: Option<Arc<Cancel>>,
     ) -> Result<bool, CallError> {
         let fence = fence.map(TryInto::try_into).transpose()?;
-        let delete = || Ok(self.client.delete_with(key.into(), fence, options.options()?));
+        let delete = || {
+            Ok(self.client.delete(key.into(), DeleteOptions { call: options.options()?, fence }))
+        };
         call_unless_cancelled(cancel, delete).await
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api;
+use kvcore::api::{self, BatchOptions, CommitOptions, UpdateOptions};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::client::ClientHandle;
@@ -42,8 +42,7 @@ impl ClientHandle {
         call(cancel, || Ok(self.client.delete(key.into(), options.options()?))).await
     }
 
-    /// Reads up to 10,000 keys, with one result per key in order. The keys of one root partition are read from one
-    /// point-in-time view, up to 4 MiB.
+    /// Reads up to 10,000 keys, at one instant, with one result per key in order.
     #[uniffi::method(default(cancel = None))]
     pub async fn get_many(
         &self,
@@ -56,8 +55,8 @@ impl ClientHandle {
         Ok(results.into_iter().map(Read::from).collect())
     }
 
-    /// Applies up to 10,000 unconditional changes and 16 MiB, with one result per change in order. It is atomic only
-    /// within each root partition.
+    /// Applies up to 10,000 unconditional changes and 16 MiB, with one result per change in order. It is atomic, or with
+    /// `by_partition` atomic within each partition.
     #[uniffi::method(default(cancel = None))]
     pub async fn batch(
         &self,
@@ -69,8 +68,9 @@ impl ClientHandle {
     ) -> Result<Vec<Changed>, CallError> {
         let changes = changes.into_iter().map(Into::into).collect();
         let start = || {
-            let (expiry, options) = (expiry.try_into()?, options.options()?);
-            Ok(self.client.batch_with(changes, expiry, by_partition, options))
+            let expiry = expiry.try_into()?;
+            let options = options.options()?;
+            Ok(self.client.batch(changes, BatchOptions { call: options, expiry, by_partition }))
         };
         let results = call(cancel, start).await?;
         Ok(results.into_iter().map(Changed::from).collect())
@@ -83,8 +83,12 @@ impl ClientHandle {
         ttl: TtlOptions,
         options: CallOptions,
     ) -> Result<UpdateHandle, CallError> {
-        let update =
-            || Ok(self.client.begin_update_with(key.into(), ttl.try_into()?, options.options()?));
+        let update = || {
+            Ok(self.client.begin_update(
+                key.into(),
+                UpdateOptions { ttl: ttl.try_into()?, call: options.options()? },
+            ))
+        };
         Ok(guard(update).map(UpdateHandle)?)
     }
 
@@ -108,9 +112,16 @@ impl ClientHandle {
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Vec<Changed>, CallError> {
         let checks = checks.into_iter().map(TryInto::try_into).collect::<api::Result<_>>()?;
-        let writes = writes.into_iter().map(TryInto::try_into).collect::<api::Result<_>>()?;
+        let writes = writes.into_iter().map(<(api::Change, api::Expiry)>::try_from);
+        let (writes, expiries) = writes.collect::<api::Result<_>>()?;
         let fence = fence.map(TryInto::try_into).transpose()?;
-        let commit = || Ok(self.client.commit_with(checks, writes, fence, options.options()?));
+        let commit = || {
+            Ok(self.client.commit(
+                checks,
+                writes,
+                CommitOptions { call: options.options()?, expiries, fence },
+            ))
+        };
         let results = call_unless_cancelled(cancel, commit).await?;
         Ok(results.into_iter().map(|changed| Changed::from(Ok(changed))).collect())
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api::{Lease, LeaseId, LeaseOptions, Misuse};
+use kvcore::api::{Lease, LeaseId, LeaseOptions};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::client::ClientHandle;
@@ -37,6 +37,11 @@ impl LeaseHandle {
         call(cancel, || Ok(self.0.lost())).await
     }
 
+    /// Completes when the lease is lost and no longer renewed.
+    pub async fn over(&self) -> Result<(), CallError> {
+        call(None, || Ok(self.0.over())).await
+    }
+
     /// Restarts the TTL.
     #[uniffi::method(default(cancel = None))]
     pub async fn renew(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
@@ -46,13 +51,6 @@ impl LeaseHandle {
     /// Marks the start of a block that ends the lease. Fails for a second block.
     pub fn enter(&self) -> Result<(), CallError> {
         Ok(guard(|| self.0.enter())?)
-    }
-
-    /// Warns once if the lease is still held. Called when the program drops its last reference.
-    pub fn warn_if_held(&self) {
-        if !self.0.is_lost() {
-            Misuse::DroppedLease.warn();
-        }
     }
 
     /// Ends the lease and deletes its keys. It takes no `Cancel`, because cancelled tasks call it to clean up.
@@ -80,7 +78,7 @@ impl ClientHandle {
         let mut lease = LeaseOptions::default();
         lease.manual_renewal = manual_renewal;
         lease.timeout = options.options()?.timeout;
-        let grant = || Ok(self.client.lease_with(number::time("ttl", ttl_ms)?, lease));
+        let grant = || Ok(self.client.lease(number::time("ttl", ttl_ms)?, lease));
         Ok(LeaseHandle(call_unless_cancelled(cancel, grant).await?))
     }
 

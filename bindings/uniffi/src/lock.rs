@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api::{self, Lock, LockOptions, Misuse};
+use kvcore::api::{self, Lock, LockOptions};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::client::ClientHandle;
@@ -46,12 +46,6 @@ pub fn election_key(name: Vec<u8>) -> Vec<u8> {
     api::Fence::of_election(&name, 0).key.into()
 }
 
-/// Warns once that a write was given a null fence.
-#[uniffi::export]
-pub fn warn_of_null_fence() {
-    Misuse::NullFence.warn();
-}
-
 fn options(label: Option<String>, manual_renewal: bool) -> LockOptions {
     let mut options = LockOptions::default();
     options.label = label;
@@ -92,11 +86,11 @@ impl LockHandle {
         Ok(guard(|| self.0.enter())?)
     }
 
-    /// Warns once if the lock is still held. Called when the program drops its last reference.
-    pub fn warn_if_held(&self) {
-        if !self.0.is_lost() {
-            Misuse::DroppedLock.warn();
-        }
+    /// Called when the program drops its last reference. Returns whether the lock is held, so that the caller has to keep the
+    /// handle. Closing the client then releases the lock.
+    pub fn mark_unreferenced(&self) -> bool {
+        self.0.release_at_close();
+        !self.0.is_lost()
     }
 
     /// Releases the lock, and returns whether it was held. It takes no `Cancel`: cancelled tasks call it to clean up.
@@ -104,9 +98,14 @@ impl LockHandle {
         call(None, || Ok(self.0.release())).await
     }
 
-    /// Like `release`, but blocks the thread.
-    pub fn release_blocking(&self) -> Result<bool, CallError> {
-        Ok(guard(|| self.0.release().wait())?)
+    /// Like `release`, at the end of a block. Fails if the lock was lost.
+    pub async fn leave(&self) -> Result<(), CallError> {
+        call(None, || Ok(self.0.leave())).await
+    }
+
+    /// Like `leave`, but blocks the thread.
+    pub fn leave_blocking(&self) -> Result<(), CallError> {
+        Ok(guard(|| self.0.leave().wait())?)
     }
 }
 
@@ -123,9 +122,10 @@ impl ClientHandle {
         manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
-        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::optional_time("wait", wait_ms)?);
+        let ttl = number::time("ttl", ttl_ms)?;
+        let wait = number::optional_time("wait", wait_ms)?;
         let options = options(label, manual_renewal);
-        let lock = || Ok(self.client.lock_with(name.into(), ttl, wait, options));
+        let lock = || Ok(self.client.lock(name.into(), ttl, wait, options));
         Ok(LockHandle(call_unless_cancelled(cancel, lock).await?))
     }
 
@@ -139,8 +139,9 @@ impl ClientHandle {
         manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Option<Arc<LockHandle>>, CallError> {
-        let (ttl, options) = (number::time("ttl", ttl_ms)?, options(label, manual_renewal));
-        let lock = || Ok(self.client.try_lock_with(name.into(), ttl, options));
+        let ttl = number::time("ttl", ttl_ms)?;
+        let options = options(label, manual_renewal);
+        let lock = || Ok(self.client.try_lock(name.into(), ttl, options));
         Ok(call_unless_cancelled(cancel, lock).await?.map(LockHandle).map(Arc::new))
     }
 
@@ -155,10 +156,10 @@ impl ClientHandle {
         manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
-        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::optional_time("wait", wait_ms)?);
+        let ttl = number::time("ttl", ttl_ms)?;
+        let wait = number::optional_time("wait", wait_ms)?;
         let options = options(None, manual_renewal);
-        let campaign =
-            || Ok(self.client.campaign_with(name.into(), value.into(), ttl, wait, options));
+        let campaign = || Ok(self.client.campaign(name.into(), value.into(), ttl, wait, options));
         Ok(LockHandle(call_unless_cancelled(cancel, campaign).await?))
     }
 

@@ -42,7 +42,7 @@ impl NodeHandle {
         options: NodeOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<NodeHandle, CallError> {
-        let node = call(cancel, || options.config().map(Node::start_with)).await?;
+        let node = call(cancel, || options.config().map(Node::start)).await?;
         Ok(NodeHandle(node))
     }
 

@@ -91,7 +91,7 @@ impl NodeOptions {
     ///
     /// # Errors
     /// `InvalidArgument` for a number that the core's types cannot hold.
-    pub(crate) fn config(self) -> Result<api::NodeOptions> {
+    pub(crate) fn config(self) -> Result<api::NodeConfig> {
         let mut settings = Settings::new(SettingScope::Node);
         // The parameter's default must not keep `peers` from choosing the address.
         if self.listen != "127.0.0.1:0" || !self.settings.contains_key("peers") {
@@ -149,7 +149,7 @@ impl fmt::Debug for NodeOptions {
 pub(crate) fn store_config(
     data_dir: String,
     named: HashMap<String, String>,
-) -> Result<api::NodeOptions> {
+) -> Result<api::NodeConfig> {
     let mut settings = Settings::new(SettingScope::Node);
     settings.set("data_dir", data_dir)?;
     for (name, value) in named {

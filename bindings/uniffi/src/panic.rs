@@ -27,7 +27,8 @@ pub async fn panic(client: Arc<ClientHandle>, place: Place) -> Result<(), CallEr
         Place::Border => panic!("on purpose"),
         Place::Start => call(None, || -> api::Result<Op<()>> { panic!("on purpose") }).await,
         Place::Core => {
-            let (key, options) = (Bytes::from_static(b"panic"), CallOptions::default());
+            let key = Bytes::from_static(b"panic");
+            let options = CallOptions::default();
             let update = || Ok(client.client.update(key, |_| panic!("on purpose"), options));
             call(None, update).await.map(drop)
         }

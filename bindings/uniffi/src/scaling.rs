@@ -1,4 +1,4 @@
-//! Changes to the scaling settings, and multi-key calls that are atomic per current partition.
+//! Changes to the scaling settings, and multi-key calls that are atomic only per partition.
 
 use std::sync::Arc;
 

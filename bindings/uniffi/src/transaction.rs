@@ -118,12 +118,12 @@ impl TransactionHandle {
 
     /// Buffers a put.
     pub fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), CallError> {
-        Ok(guard(|| self.0.put(key.into(), value.into()))?)
+        Ok(guard(|| self.0.put(key.into(), value.into(), api::Expiry::Never))?)
     }
 
     /// Buffers a put of a key that expires.
     pub fn put_with(&self, key: Vec<u8>, value: Vec<u8>, expiry: Expiry) -> Result<(), CallError> {
-        Ok(guard(|| self.0.put_with(key.into(), value.into(), self.convert_or_fail(expiry)?))?)
+        Ok(guard(|| self.0.put(key.into(), value.into(), self.convert_or_fail(expiry)?))?)
     }
 
     /// Reads an integer, buffers its sum with `by` and returns that.

@@ -135,7 +135,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .with_env_filter("warn,openraft=off")
         .with_writer(std::io::stderr)
         .init();
-    let (mut stop, stop_accepting) = (Box::pin(stop_signal()?), stop_signal()?);
+    let mut stop = Box::pin(stop_signal()?);
+    let stop_accepting = stop_signal()?;
 
     let member = distkv::builder()
         .data_dir(settings.data_dir)

@@ -21,7 +21,8 @@ struct Instance {
 
 impl Instance {
     fn start(listen: &str, peers: &[String]) -> Instance {
-        let (http, disk) = (unused_address(), tempfile::tempdir().unwrap());
+        let http = unused_address();
+        let disk = tempfile::tempdir().unwrap();
         let process = Command::new(env!("CARGO_BIN_EXE_bank"))
             .args(["--http", &http, "--listen", listen, "--join", &peers.join(","), "--data-dir"])
             .arg(disk.path())
@@ -32,7 +33,8 @@ impl Instance {
     /// Sends a request, and retries while the response is 503.
     fn request(&self, request: &str, body: &str) -> String {
         eventually(TIMEOUT, request, || {
-            let (mut stream, mut response) = (TcpStream::connect(&self.http)?, String::new());
+            let mut stream = TcpStream::connect(&self.http)?;
+            let mut response = String::new();
             stream.set_read_timeout(Some(TIMEOUT))?;
             let headers =
                 format!("content-type: application/json\r\ncontent-length: {}", body.len());

@@ -1,44 +1,50 @@
-//! `Client`: key-value operations through an in-process node or over the network.
+//! `Client`: how it is made and closed, and how it starts an operation. The operations are in `kv`, `coordination` and `admin`.
+
+mod connection;
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kvcore_client::{Router, RoutingMode};
+use kvcore_rpc::Pool;
+use kvcore_types::config::NodeConfig;
+use kvcore_types::{Error, Kind, Result};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::config::options::{CallOptions, ClientOptions};
+pub(super) use self::connection::Connection;
+use super::config::client_options::ClientOptions;
+use super::config::options::CallOptions;
 use super::drain::Drainer;
 use super::execution::op::{Op, may_wait};
 use super::execution::runtime::{Runtime, enter};
 pub use super::kv::results::{Changed, Entry};
-use super::participant::Participant;
+use super::participant::{Participant, warn_unless_closed};
 use super::process::fork;
 use super::process::system;
-use crate::client::{self, Grouping, Router, RouterSeed, RoutingMode};
-use crate::rpc::Pool;
-use crate::types::config::{Credentials, NodeOptions};
-use crate::types::expiry::Expiry;
-use crate::types::{Change, Consistency, Error, Kind, Result, Revision, limits};
 
 /// A handle for key-value operations, through an in-process node or over the network. Cheap to clone, usable
 /// from any thread; all clones share one session and are closed together.
+///
+/// In the source, `client.rs` starts operations and closes the client. `connect.rs` and `shared.rs` open one, and `reconnect.rs`
+/// replaces it after a fork. The operations are in the folder of their topic: `kv` for keys, scans and transactions,
+/// `coordination` for TTLs, leases, locks, queues and watches, and `admin` for the cluster, access control and backups.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
 struct Inner {
-    client: client::Client,
+    /// The first one. Calls go to the latest, which is another after a recovery.
+    client: kvcore_client::AsyncClient,
     timeout: Duration,
     local_reads: bool,
     closed: watch::Sender<bool>,
     /// For a client over a node: whether the node is closed.
     node_closed: Option<watch::Receiver<bool>>,
     handle: Handle,
-    pool: Option<Pool>,
     origin: Option<Box<Origin>>,
     generation: u64,
     /// Keeps the shared runtime alive until the client is closed. An in-process client uses its node's runtime.
@@ -52,13 +58,13 @@ struct Inner {
 pub(super) struct Origin {
     pub(super) target: Target,
     pub(super) options: ClientOptions,
-    pub(super) routes: RouterSeed,
+    pub(super) connection: Arc<Connection>,
 }
 
 #[derive(Clone)]
 pub(super) enum Target {
-    Cluster(Box<Credentials>),
-    SharedStore(Box<NodeOptions>),
+    Cluster,
+    SharedStore(Box<NodeConfig>),
 }
 
 impl Client {
@@ -87,22 +93,26 @@ impl Client {
         participant: Option<Participant>,
     ) -> Client {
         let local_reads = matches!(&target, Target::SharedStore(node) if node.local_reads);
-        participant.iter().for_each(|it| router.set_hosted(it.node.clone(), local_reads));
-        let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
+        participant
+            .iter()
+            .for_each(|participant| router.set_hosted(participant.node.clone(), local_reads));
+        let connection = Arc::new(Connection::new(pool, &router));
+        let routing = RoutingMode::Routed(router);
         let client =
-            client::Client::new(RoutingMode::Routed(router), options.limits, system::environment());
+            kvcore_client::AsyncClient::new(routing, options.limits.clone(), system::environment());
+        let client = if local_reads { client.with_cache() } else { client };
+        let origin = Origin { target, options, connection };
         Client(Arc::new(Inner {
-            client: if local_reads { client.with_cache() } else { client },
-            timeout: options.timeout,
+            client,
+            timeout: origin.options.timeout,
             local_reads,
             closed: watch::Sender::new(false),
             node_closed: None,
             handle: runtime.handle().clone(),
-            pool: Some(pool),
             origin: Some(Box::new(origin)),
             generation: fork::generation(),
             runtime: Mutex::new(Some(runtime)),
-            drainer: participant.as_ref().map(|it| it.drainer.clone()),
+            drainer: participant.as_ref().map(|participant| participant.drainer.clone()),
             participant: Mutex::new(participant),
         }))
     }
@@ -111,14 +121,15 @@ impl Client {
     #[cfg(feature = "planted")]
     pub fn with_read_cache(mut self) -> Client {
         if let Some(inner) = Arc::get_mut(&mut self.0) {
-            (inner.client, inner.local_reads) = (inner.client.clone().with_cache(), true);
+            inner.client = inner.client.clone().with_cache();
+            inner.local_reads = true;
         }
         self
     }
 
     /// A client of an in-process node. It is closed with the node.
     pub(super) fn in_process(
-        client: client::Client,
+        client: kvcore_client::AsyncClient,
         handle: Handle,
         local_reads: bool,
         node_closed: watch::Receiver<bool>,
@@ -131,7 +142,6 @@ impl Client {
             closed: watch::Sender::new(false),
             node_closed: Some(node_closed),
             handle,
-            pool: None,
             origin: None,
             generation: fork::generation(),
             runtime: Mutex::new(None),
@@ -140,149 +150,47 @@ impl Client {
         }))
     }
 
-    /// Sets the value of a key and returns the new revision. `if_revision` or `if_absent` makes it conditional.
+    /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to `drain_timeout`
+    /// for that. Call it when the instance is told to stop. The node keeps serving, and gets no data until it is closed, or
+    /// in a shared store until this client is. The drain continues after an error or a cancellation.
     ///
     /// # Errors
-    /// `Conflict` with the current revision if the condition fails, in which case nothing is written;
-    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `StorageFull`,
-    /// `Closed`, `Cancelled`, `SessionExpired`, `Internal`.
-    pub fn put(&self, key: Bytes, value: Bytes, options: CallOptions) -> Op<Revision> {
-        let (condition, timeout) = (options.condition(), self.timeout(&options));
-        let (key, value) = match condition {
-            Ok(None) => match self.put_batched((key, value), timeout) {
-                Ok(put) => return put,
-                Err(pair) => pair,
-            },
-            _ => (key, value),
-        };
-        self.start(move |client| async move { client.put(key, value, condition?, timeout).await })
-    }
-
-    /// Returns the value and revision of a key, or `None` if it is absent.
-    ///
-    /// # Errors
-    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`.
-    pub fn get(&self, key: Bytes, options: CallOptions) -> Op<Option<Entry>> {
-        let (freshness, timeout) = (options.freshness(), self.timeout(&options));
-        if self.0.local_reads
-            && freshness.consistency == Consistency::Lease
-            && let Some(get) = self.get_cached(&key, freshness, timeout)
-        {
-            return get;
-        }
-        if self.0.pool.is_some()
-            && let Some(get) = self.get_batched(&key, freshness, timeout)
-        {
-            return get;
-        }
-        let get = move |client: client::Client| async move {
-            Ok(Entry::of(client.get(key, freshness, timeout).await?))
-        };
-        // It may need only a replica in this process.
-        self.begin(get, self.0.pool.is_none() || self.is_shared_store())
-    }
-
-    /// Deletes a key and returns whether it existed. `if_revision` makes it conditional.
-    ///
-    /// # Errors
-    /// As [`put`](Client::put).
-    pub fn delete(&self, key: Bytes, options: CallOptions) -> Op<bool> {
-        let (condition, timeout) = (options.condition(), self.timeout(&options));
-        self.start(move |client| async move { client.delete(key, condition?, timeout).await })
-    }
-
-    /// Reads many keys and returns one result per key, in order. Keys of one root partition (with `partitions="auto"`,
-    /// of one partition) are read from one point-in-time view, up to 4 MiB.
-    ///
-    /// # Errors
-    /// For the whole call, with nothing read: `InvalidArgument` (empty key, or a condition among the options),
-    /// `TooLarge` (above 10,000 keys), `Overloaded`, `Closed`, `Cancelled`. Per key: as [`get`](Client::get),
-    /// and `TooLarge` for values that would take the total above 256 MiB.
-    pub fn get_many(
-        &self,
-        keys: Vec<Bytes>,
-        options: CallOptions,
-    ) -> Op<Vec<Result<Option<Entry>>>> {
-        self.get_many_by(Grouping::Root, keys, options)
-    }
-
-    pub(super) fn get_many_by(
-        &self,
-        grouping: Grouping,
-        keys: Vec<Bytes>,
-        options: CallOptions,
-    ) -> Op<Vec<Result<Option<Entry>>>> {
-        let (freshness, timeout) = (options.freshness(), self.timeout(&options));
-        let local = self.0.local_reads
-            && freshness.consistency == Consistency::Lease
-            && keys.len() <= limits::READ_BATCH;
-        let get = move |client: client::Client| async move {
-            options.unconditional()?;
-            let found = client.get_many_by(grouping, keys, freshness, timeout).await?;
-            Ok(found.into_iter().map(|found| found.map(Entry::of)).collect())
-        };
-        self.begin(get, local)
-    }
-
-    /// Sets the values of many keys and returns their new revisions, in order. As [`batch`](Client::batch).
-    ///
-    /// # Errors
-    /// As [`batch`](Client::batch).
-    pub fn put_many(
-        &self,
-        pairs: Vec<(Bytes, Bytes)>,
-        options: CallOptions,
-    ) -> Op<Vec<Result<Revision>>> {
-        self.start_unconditional(options, move |client, timeout| async move {
-            let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value });
-            let outcomes = client.batch(puts.collect(), timeout).await?;
-            Ok(outcomes.into_iter().map(|outcome| outcome.and_then(client::revision)).collect())
-        })
-    }
-
-    /// Applies many changes and returns one result per change, in order. Changes within one root partition (one that
-    /// the cluster was created with) are applied atomically and in order. A batch is not atomic across root
-    /// partitions, or with `partitions="auto"` across any. Conditions are not supported.
-    ///
-    /// # Errors
-    /// For the whole call, with nothing changed: `InvalidArgument` (empty key, or a condition among the
-    /// options), `TooLarge` (above 10,000 changes or 16 MiB), `Overloaded`, `Closed`; `Cancelled`, where some
-    /// may have been made. Per change: as [`put`](Client::put).
-    pub fn batch(&self, changes: Vec<Change>, options: CallOptions) -> Op<Vec<Result<Changed>>> {
-        self.batch_by(Grouping::Root, changes, Expiry::Never, options)
-    }
-
-    pub(super) fn batch_by(
-        &self,
-        grouping: Grouping,
-        changes: Vec<Change>,
-        expiry: Expiry,
-        options: CallOptions,
-    ) -> Op<Vec<Result<Changed>>> {
-        self.start_unconditional(options, move |client, timeout| async move {
-            let outcomes = client.batch_by(grouping, None, changes, expiry, timeout).await?;
-            Ok(outcomes.into_iter().map(|outcome| outcome.and_then(Changed::try_from)).collect())
-        })
+    /// `Timeout`, with what the drain waits for; `Unavailable` if the node is the last member; `InvalidArgument` if it is
+    /// not ephemeral, or for a client of a remote cluster; `Closed`, `Cancelled`.
+    pub fn drain(&self) -> Op<()> {
+        let cause = "a client of a remote cluster has no node to drain; drain in the node's process, or run `distkv drain DIR` on its machine";
+        let drainer = self.0.drainer.clone().ok_or_else(|| Error::invalid_argument(cause));
+        self.start(move |_| async move { drainer?.drain().await })
     }
 
     /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
     /// clients and the in-process node are unaffected. Blocks briefly while connections close, and while the node
     /// of a shared store stops if this client hosts it. In a callback or an asynchronous task it does not block, and
     /// both end in the background. Pending releases get up to a second; locks and leases that are still held expire.
+    /// It prints the error that [`try_close`](Client::try_close) would return.
     pub fn close(&self) {
-        self.0.close();
+        warn_unless_closed(self.0.close());
+    }
+
+    /// As [`close`](Client::close), but returns the error.
+    ///
+    /// # Errors
+    /// For the first close in the last process of a shared store: as [`Node::close`](super::Node::close). A close that
+    /// does not block prints the error instead.
+    pub fn try_close(&self) -> Result<()> {
+        self.0.close()
     }
 
     /// The underlying client, even if this one is closed.
-    pub(super) fn inner(&self) -> client::Client {
-        self.0.client.clone()
+    pub(super) fn inner(&self) -> kvcore_client::AsyncClient {
+        self.0.client.latest().clone()
     }
 
     pub(super) fn timeout(&self, options: &CallOptions) -> Duration {
         options.timeout.unwrap_or(self.0.timeout)
     }
 
-    pub(super) fn start<T, F>(&self, work: impl FnOnce(client::Client) -> F) -> Op<T>
+    pub(super) fn start<T, F>(&self, work: impl FnOnce(kvcore_client::AsyncClient) -> F) -> Op<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
@@ -294,7 +202,7 @@ impl Client {
     pub(super) fn start_unconditional<T, F>(
         &self,
         options: CallOptions,
-        work: impl FnOnce(client::Client, Duration) -> F + Send + 'static,
+        work: impl FnOnce(kvcore_client::AsyncClient, Duration) -> F + Send + 'static,
     ) -> Op<T>
     where
         T: Send + 'static,
@@ -310,7 +218,7 @@ impl Client {
     /// Starts an operation. With `poll_inline`, it is first polled once on the calling thread.
     pub(super) fn begin<T, F>(
         &self,
-        work: impl FnOnce(client::Client) -> F,
+        work: impl FnOnce(kvcore_client::AsyncClient) -> F,
         poll_inline: bool,
     ) -> Op<T>
     where
@@ -321,7 +229,7 @@ impl Client {
             return Op::ready(Err(error));
         }
         // Boxed, because each enclosing future would store it twice and be moved with it.
-        let mut work = Box::pin(work(self.0.client.clone()));
+        let mut work = Box::pin(work(self.0.client.latest().clone()));
         // Fast path: a local read may complete without a thread switch.
         if poll_inline
             && let Some(_entered) = enter(&self.0.handle)
@@ -365,8 +273,8 @@ impl Client {
     }
 
     /// The underlying client, unless this one is closed or was inherited by a fork.
-    pub(super) fn opened(&self) -> Result<&client::Client> {
-        self.check_open().map(|()| &self.0.client)
+    pub(super) fn opened(&self) -> Result<&kvcore_client::AsyncClient> {
+        self.check_open().map(|()| self.0.client.latest())
     }
 
     /// Completes without an error when `signal` does, or the runtime ends.
@@ -381,11 +289,6 @@ impl Client {
 
     pub(super) fn origin(&self) -> Option<&Origin> {
         self.0.origin.as_deref()
-    }
-
-    /// `None` for a client of a remote cluster.
-    pub(super) fn drainer(&self) -> Option<Arc<Drainer>> {
-        self.0.drainer.clone()
     }
 
     pub(super) fn is_forked(&self) -> bool {
@@ -420,17 +323,21 @@ impl Client {
 }
 
 impl Inner {
-    fn close(&self) {
+    fn close(&self) -> Result<()> {
+        // In a forked child, the connections and threads belong to the parent.
         if fork::check(self.generation).is_err() || self.closed.send_replace(true) {
-            return;
+            return Ok(());
         }
-        let (client, pool, handle) = (self.client.clone(), self.pool.clone(), self.handle.clone());
-        let (runtime, participant) = (self.runtime.lock().take(), self.participant.lock().take());
+        let client = self.client.clone();
+        let handle = self.handle.clone();
+        let connection = self.origin.as_ref().map(|origin| origin.connection.clone());
+        let runtime = self.runtime.lock().take();
+        let participant = self.participant.lock().take();
         let disconnect = move || {
             client.close();
-            if let Some(pool) = pool {
+            if let Some(connection) = connection {
                 let done = Op::spawn(&handle, async move {
-                    pool.close().await;
+                    connection.latest().pool.close().await;
                     Ok(())
                 });
                 // Blocking is not allowed in a task or a callback; the links then close in the background.
@@ -438,23 +345,26 @@ impl Inner {
                     drop(done.wait());
                 }
             }
-            participant.into_iter().for_each(Participant::stop);
+            let stopped = participant.map_or(Ok(()), Participant::stop);
             // Dropped here rather than on a worker, so its threads have exited when this returns.
             drop(runtime);
+            stopped
         };
         if let Some(releases) = self.client.finish_releases() {
             if Handle::try_current().is_ok() || may_wait().is_err() {
-                return drop(Op::signal(&self.handle, releases.map(|()| disconnect()).boxed()));
+                let closing = releases.map(|()| warn_unless_closed(disconnect()));
+                drop(Op::signal(&self.handle, closing.boxed()));
+                return Ok(());
             }
             drop(Op::signal(&self.handle, releases.boxed()).wait());
         }
-        disconnect();
+        disconnect()
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.close();
+        warn_unless_closed(self.close());
         // Still set only in a forked child, where the thread does not exist.
         std::mem::forget(self.participant.get_mut().take());
     }

@@ -1,18 +1,18 @@
 //! Connects a thin client to a location.
 
+use kvcore_client::Router;
+use kvcore_rpc::{Certificates, Identity, Pool, Security};
+use kvcore_types::{Error, Result};
+
 use super::client::{Client, Target};
+use super::config::client_options::ClientOptions;
 use super::config::input;
 use super::config::location::{Address, Location};
-use super::config::options::ClientOptions;
 use super::config::settings::Settings;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
 use super::process::system;
 use super::shared;
-use crate::client::Router;
-use crate::rpc::{Certificates, Identity, Pool, Security};
-use crate::types::config::Credentials;
-use crate::types::{Error, Result};
 
 impl Client {
     /// Connects a thin client to a [`Location`], whose settings override `options`. A cluster is reached through any of the
@@ -21,23 +21,11 @@ impl Client {
     ///
     /// # Errors
     /// `InvalidArgument` for a location that does not parse; `Unavailable` if no member answers within the connect
-    /// timeout; `WrongCluster` if those that answer have another `cluster_name`.
+    /// timeout; `WrongCluster` if those that answer have another `cluster_name`. With TLS: `InvalidArgument` for unusable files;
+    /// `Unauthenticated` if either side rejects the other; `PermissionDenied` for an unknown user.
     pub fn connect(location: &str, options: ClientOptions) -> Op<Client> {
-        Client::connect_with(location, options, Credentials::default())
-    }
-
-    /// Connects over TLS, as the user of a certificate or token.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for unusable files; `Unauthenticated` if either side rejects the other; `PermissionDenied` for an
-    /// unknown user; otherwise as [`connect`](Client::connect).
-    pub fn connect_with(
-        location: &str,
-        options: ClientOptions,
-        credentials: Credentials,
-    ) -> Op<Client> {
         let mut settings = Settings::default();
-        (settings.client, settings.credentials) = (options, credentials);
+        settings.client = options;
         start(location, settings).unwrap_or_else(|error| Op::ready(Err(error)))
     }
 }
@@ -54,9 +42,9 @@ impl Settings {
     /// Connects a client with these settings.
     ///
     /// # Errors
-    /// As [`Client::connect_with`].
+    /// As [`Client::connect`].
     pub fn connect(&self, endpoints: &str) -> Op<Client> {
-        Client::connect_with(endpoints, self.client_options(), self.credentials.clone())
+        Client::connect(endpoints, self.client_options())
     }
 }
 
@@ -65,35 +53,29 @@ fn start(location: &str, mut settings: Settings) -> Result<Op<Client>> {
     location.apply(&mut settings)?;
     settings.client.limits.validate()?;
     match location.address {
-        Address::Endpoints(list) => to_cluster(&list, settings.client, settings.credentials),
-        Address::Directory(_) if settings.credentials.token.is_some() => {
-            Err(Error::invalid_argument(
-                "a directory is opened with full access and takes no token; remove it, or connect to an address",
-            ))
-        }
+        Address::Endpoints(list) => to_cluster(&list, settings.client),
+        Address::Directory(_) if settings.client.token.is_some() => Err(Error::invalid_argument(
+            "a directory is opened with full access and takes no token; remove it, or connect to an address",
+        )),
         Address::Directory(_) => Ok(shared::open(settings.store_config()?, settings.client)),
     }
 }
 
-fn to_cluster(
-    endpoints: &str,
-    options: ClientOptions,
-    mut credentials: Credentials,
-) -> Result<Op<Client>> {
-    credentials.tls.paths().for_each(input::make_absolute);
-    let tls = credentials.tls.is_enabled();
+fn to_cluster(endpoints: &str, mut options: ClientOptions) -> Result<Op<Client>> {
+    options.tls.paths().for_each(input::make_absolute);
+    let tls = options.tls.is_enabled();
     let parsed = endpoints.split(',').map(|endpoint| input::endpoint(endpoint, tls));
     let endpoints =
         parsed.collect::<Result<Vec<_>>>().map_err(|error| match endpoints.contains(':') {
             true => error,
             false => error.with("hint", "a directory starts with / or ./"),
         })?;
-    credentials.validate()?;
+    options.validate_credentials()?;
     let runtime = Runtime::shared()?;
     Ok(Op::spawn(&runtime.handle().clone(), async move {
         let security = Security {
-            tls: Certificates::load(&credentials.tls, None).await?,
-            token: credentials.token.as_ref().map(|token| token.trim().into()),
+            tls: Certificates::load(&options.tls, None).await?,
+            token: options.token.as_ref().map(|token| token.trim().into()),
             ..Security::default()
         };
         let pool = Pool::with_security(
@@ -103,7 +85,7 @@ fn to_cluster(
             system::environment(),
             security,
         );
-        pool.set_cluster_name(credentials.cluster_name.clone());
+        pool.set_cluster_name(options.cluster_name.clone());
         let connected = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
         let router = match connected {
             Ok(router) => router,
@@ -112,13 +94,6 @@ fn to_cluster(
                 return Err(error);
             }
         };
-        Ok(Client::routed(
-            pool,
-            router,
-            Target::Cluster(credentials.into()),
-            options,
-            runtime,
-            None,
-        ))
+        Ok(Client::routed(pool, router, Target::Cluster, options, runtime, None))
     }))
 }

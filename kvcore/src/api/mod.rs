@@ -10,6 +10,11 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
+//! For example, `Client::put` (`kv/keys.rs`) returns its `Op` without waiting. On the runtime's threads, the client sends the
+//! write to the leader of the key's partition, and retries until it has a reply or the timeout ends. The revision or the error
+//! is then stored in the `Op` (`execution/op.rs`), which wakes its waiter and runs its callback. Dropping the `Op` does not
+//! cancel the write.
+//!
 //! `node` and `client` are the handles, and `store` closes both. `shared`, `standby` and `participant` open one
 //! directory from several processes. `connect` opens a thin client, and `reconnect` replaces one in a forked child.
 //!
@@ -38,14 +43,18 @@ mod store;
 pub use admin::backup::is_archived;
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
-pub use admin::backup::{backup_origin, restore, verify_backup};
+pub use admin::backup::{backup_origin, create_archive, restore, verify_backup};
 pub use client::{Changed, Client, Entry};
+pub use config::client_options::ClientOptions;
 #[doc(hidden)]
 pub use config::input::parse_time;
-pub use config::input::{parse_duration, resolve_path};
+pub use config::input::{check_directory, parse_duration, resolve_path};
 pub use config::location::Location;
-pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
+pub use config::options::{CallOptions, Prefer, ScanOptions};
 pub use config::settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
+pub use config::write_options::{
+    BatchOptions, CommitOptions, DeleteOptions, PutOptions, UpdateOptions,
+};
 pub use coordination::job::Job;
 pub use coordination::lease::{Lease, LeaseOptions};
 pub use coordination::lock::{Lock, LockOptions};
@@ -67,51 +76,54 @@ pub use process::logs::{LogLevel, LogRecord, Logs};
 #[doc(hidden)]
 pub use store::Store;
 
-pub use crate::backup::{
+pub use bytes::Bytes;
+pub use kvcore_archive::CreatedArchive;
+pub use kvcore_archive::backup::{
     BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, RestoreOptions,
     Source,
 };
 #[doc(hidden)]
-pub use crate::client::Misuse;
-pub use crate::client::{Event, PrefixRestoreOptions, RestoredPrefix};
-pub use crate::node::{
+pub use kvcore_client::Misuse;
+pub use kvcore_client::{DeadJob, QueueInfo};
+pub use kvcore_client::{Event, PrefixRestoreOptions, RestoredPrefix};
+pub use kvcore_node::{
     BusyCaller, BusyKey, ClientConnection, ClientList, CompactionStatus, Coverage, Disconnected,
     HealthReport, LeaseInfo, LeaseList, LockInfo, LockList, PrefixUsage, QuotaList, RateQuota,
-    SizeQuota, Top, Usage,
+    RecoveryReport, SizeQuota, Top, Usage,
 };
 #[cfg(feature = "rocksdb")]
-pub use crate::node::{
+pub use kvcore_node::{
     DoubtfulTransaction, Inspection, LogFiles, Salvage, SalvageReport, SalvagedGroup, StateFiles,
     StoredReplica, Survival, inspect,
 };
-pub use crate::node::{
+pub use kvcore_node::{
     MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, PartitionStatus, Plan, PlannedLoad,
     PlannedMove, PlannedSplit, RingStatus, ScalingPlan, ScalingStatus, SplitStatus, Status,
     UpgradeStatus,
 };
-pub use crate::partition::Amount;
-pub use crate::types::access::{
-    ADMIN_ROLE, AccessChange, AccessList, BACKUP_ROLE, Grant, NODE_USER, Permission, ROOT_USER,
-    RoleInfo, UserInfo, check_name,
+#[doc(hidden)]
+pub use kvcore_runtime::os::{block_only_sigpipe, block_signals};
+pub use kvcore_state::metadata::{AccessList, Grant, RoleInfo, UserInfo};
+pub use kvcore_state::partition::Amount;
+pub use kvcore_types::access::{
+    ADMIN_ROLE, AccessChange, BACKUP_ROLE, NODE_USER, Permission, ROOT_USER, check_name,
 };
 #[doc(hidden)]
-pub use crate::types::config::new_secret;
-pub use crate::types::config::{
-    ArchiveOptions, BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale,
-    Retune, Scaling, ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,
+pub use kvcore_types::config::new_secret;
+pub use kvcore_types::config::{
+    ArchiveOptions, BackupSchedule, Founding, NodeConfig, Rescale, Retune, Scaling, ScrubConfig,
+    StorageConfig, Timers, TlsConfig, Tuning,
 };
-pub use crate::types::consumer::{ClaimOptions, JobOutcome, WorkerOptions};
-pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
-pub use crate::types::key_groups::Colocation;
-pub use crate::types::limits;
-#[doc(hidden)]
-pub use crate::types::os::{block_only_sigpipe, block_signals};
-pub use crate::types::queue::{DEDUP_WINDOW, DeadJob, QueueInfo, QueueStats};
-pub use crate::types::transaction::Check;
-pub use crate::types::{
-    Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Result, Revision,
+pub use kvcore_types::consumer::{ClaimOptions, JobOutcome, WorkerOptions};
+pub use kvcore_types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
+pub use kvcore_types::key_groups::Colocation;
+pub use kvcore_types::limits;
+pub use kvcore_types::queue::{DEDUP_WINDOW, QueueStats};
+pub use kvcore_types::transaction::Check;
+pub use kvcore_types::{
+    Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Reason, Result,
+    Revision,
 };
-pub use bytes::Bytes;
 
 /// The version of this library.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,32 +1,33 @@
 //! `Node`: starts and stops an in-process cluster member, and owns its runtime.
 
+mod clients;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::OptionFuture;
+use kvcore_client::LocalNode;
+use kvcore_node::{Current, Departure, Status, Supervisor, has_single_file_state, prepare_owner};
+use kvcore_runtime::os::Owner;
+use kvcore_types::config::{NO_START_TIMEOUT, NodeConfig};
+use kvcore_types::{ClusterId, Error, Kind, NodeId, Result};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use self::clients::Clients;
 use super::client::Client;
 use super::config::options::CallOptions;
 use super::config::{input, location};
 use super::drain::{Drainer, Registration};
 use super::execution::callbacks::in_callback;
 use super::execution::op::Op;
-use super::execution::runtime::{Runtime, workers};
+use super::execution::runtime::{Runtime, enter, workers};
 use super::execution::starts;
+use super::participant::warn_unless_closed;
 use super::process::{exit, fork, system};
-use crate::client::{self, LocalNode, RoutingMode};
-use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state, prepare_owner};
-use crate::rpc::Peer;
-use crate::types::config::{NodeConfig, NodeOptions};
-use crate::types::os::Owner;
-use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
-
-const MAX_START_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long a failed or cancelled start waits for uninterruptible work, such as log replay.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,15 +43,10 @@ pub struct Node(Arc<Inner>);
 struct Inner {
     id: NodeId,
     current: Arc<Current>,
-    cluster: ClusterId,
     listen: String,
     address: String,
-    peer: Peer,
     http: Option<String>,
-    partitions: u16,
-    limits: Limits,
-    /// With `local_reads`, the owner of the read cache that the node's clients share.
-    cache: Option<client::Client>,
+    clients: Arc<Clients>,
     drainer: Arc<Drainer>,
     closed: watch::Sender<bool>,
     departed: watch::Receiver<Option<Departure>>,
@@ -68,20 +64,16 @@ struct Lifecycle {
 struct Running {
     node: Supervisor,
     runtime: Arc<Runtime>,
-    cache: Option<client::Client>,
+    clients: Arc<Clients>,
     /// `None` in a shared store, whose participants are registered instead.
     registration: Option<Arc<Registration>>,
 }
 
-fn new_client(peer: &Peer, limits: &Limits, partitions: u16) -> client::Client {
-    let routing = RoutingMode::Here(peer.clone());
-    client::Client::new(routing, limits.clone(), system::environment()).with_partitions(partitions)
-}
-
 impl Running {
     fn close(self, drain: Option<Duration>) -> Result<()> {
-        let Running { node, runtime, cache, registration } = self;
-        let releases = cache.and_then(|cache| cache.finish_releases());
+        let Running { node, runtime, clients, registration } = self;
+        let releases = clients.finish_releases();
+        drop(clients);
         let closing = OptionFuture::from(releases).then(move |_| node.close(drain));
         let closed = Op::spawn(runtime.handle(), closing).wait();
         drop((registration, runtime));
@@ -100,20 +92,12 @@ impl Node {
     /// `Unavailable` (no member to join responded in time), `Forked` (a node on disk in a child of a process
     /// that had one open), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
     pub fn start(config: NodeConfig) -> Op<Node> {
-        Node::start_with(config.into())
-    }
-
-    /// Starts a node with options that [`NodeConfig`] lacks.
-    ///
-    /// # Errors
-    /// As [`start`](Node::start).
-    pub fn start_with(config: NodeOptions) -> Op<Node> {
         Node::launch(config, true, None)
     }
 
     /// With `drain`, an ephemeral node drains when its start is cancelled or its process is told to stop. In a shared
     /// store, the participants decide that, and have found the directory's `owner`.
-    pub(super) fn launch(mut config: NodeOptions, drain: bool, owner: Option<Owner>) -> Op<Node> {
+    pub(super) fn launch(mut config: NodeConfig, drain: bool, owner: Option<Owner>) -> Op<Node> {
         if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
         }
@@ -129,7 +113,8 @@ impl Node {
             Err(error) => return Op::ready(Err(error)),
         };
         let handle = runtime.handle().clone();
-        let (limits, local_reads) = (config.limits.clone(), config.local_reads);
+        let limits = config.limits.clone();
+        let local_reads = config.local_reads;
         let mut supervisor = Supervisor::default();
         let start = supervisor.start(config.clone(), system::environment(), !drain);
         let drainer = Drainer::of_node(supervisor.drain.clone());
@@ -139,16 +124,16 @@ impl Node {
             let _tracked = tracked;
             let watching = supervisor.watch(|node, current, peer, departed| Inner {
                 id: node.id(),
+                clients: Clients::new(
+                    current.clone(),
+                    (node.cluster(), node.partitions(), peer),
+                    limits,
+                    local_reads,
+                ),
                 current,
-                cluster: node.cluster(),
                 listen: node.listen_address().to_string(),
                 address: node.address().to_owned(),
-                cache: local_reads
-                    .then(|| new_client(&peer, &limits, node.partitions()).with_cache()),
-                peer,
                 http: node.http_address().map(|address| address.to_string()),
-                partitions: node.partitions(),
-                limits,
                 drainer,
                 closed: watch::Sender::new(false),
                 departed,
@@ -161,20 +146,22 @@ impl Node {
                     inner.lifecycle.get_mut().running = Some(Running {
                         node: supervisor,
                         runtime,
-                        cache: inner.cache.clone(),
+                        clients: inner.clients.clone(),
                         registration,
                     });
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
-                    drop(
-                        handle.block_on(
-                            handle.spawn(supervisor.close(drain.then_some(Duration::MAX))),
-                        ),
-                    );
+                    let closing = handle.spawn(supervisor.close(drain.then_some(Duration::MAX)));
+                    let closed = handle.block_on(closing).unwrap_or(Ok(()));
                     // Exiting while the engine is still opening would crash, because C++ destroys its statics first.
                     runtime.shutdown(CLEANUP_TIMEOUT);
-                    Err(error)
+                    // Printed too, because whoever cancels a start rarely waits for its result.
+                    warn_unless_closed(closed.as_ref().copied().map_err(Error::duplicate));
+                    match closed {
+                        Err(unclean) if error.kind() == Kind::Cancelled => Err(unclean),
+                        _ => Err(error),
+                    }
                 }
             }
         })
@@ -186,9 +173,9 @@ impl Node {
         self.0.id
     }
 
-    /// The cluster it belongs to.
+    /// The cluster it belongs to. That changes if it joins a recovered one.
     pub fn cluster(&self) -> ClusterId {
-        self.0.cluster
+        *self.0.current.cluster().borrow()
     }
 
     /// The listen address as `host:port`, including an automatically assigned port.
@@ -217,7 +204,7 @@ impl Node {
         }
     }
 
-    /// Returns an in-process client of this node.
+    /// Returns an in-process client of this node. It follows the node into a recovered cluster.
     ///
     /// # Errors
     /// `Closed`.
@@ -228,14 +215,14 @@ impl Node {
             return Err(Error::new(Kind::Closed, "the node is closed"));
         }
         let closed = inner.closed.subscribe();
-        let mut client = new_client(&inner.peer, &inner.limits, inner.partitions);
-        if let Some(cache) = &inner.cache {
-            client = client.with_cache_of(cache);
+        let (cluster, client) = inner.clients.client();
+        if let Some(_entered) = enter(&inner.handle) {
+            inner.clients.follow(&client, cluster);
         }
         Ok(Client::in_process(
             client,
             inner.handle.clone(),
-            inner.cache.is_some(),
+            inner.clients.has_local_reads(),
             closed,
             inner.drainer.clone(),
         ))
@@ -272,8 +259,9 @@ impl Node {
             Ok(client) => client,
             Err(error) => return Op::ready(Err(error)),
         };
-        let (id, departed, closed) =
-            (self.0.current.id(), self.0.departed.clone(), self.0.closed.subscribe());
+        let id = self.0.current.id();
+        let departed = self.0.departed.clone();
+        let closed = self.0.closed.subscribe();
         Op::spawn(&self.0.handle, async move {
             client.leave(id, CallOptions::default()).await?;
             tokio::select! {
@@ -296,7 +284,8 @@ impl Node {
         if let Some(departure) = &*self.0.departed.borrow() {
             return Op::ready(departure.outcome());
         }
-        let (departed, closed) = (self.0.departed.clone(), self.0.closed.subscribe());
+        let departed = self.0.departed.clone();
+        let closed = self.0.closed.subscribe();
         Op::spawn(&self.0.handle, wait_for_departure(departed, closed))
     }
 
@@ -308,18 +297,30 @@ impl Node {
     /// remains, and stops anyway.
     ///
     /// # Errors
-    /// Any shutdown error; the node is closed regardless. `WouldDeadlock` inside a callback or a task of an
-    /// asynchronous runtime, which may not block: nothing is closed.
+    /// Any shutdown error, and one if an ephemeral node with an archive leaves acknowledged writes only on its own disk; the
+    /// node is closed regardless. `WouldDeadlock` inside a callback or a task of an asynchronous runtime, which may not
+    /// block: nothing is closed.
     pub fn close(&self) -> Result<()> {
         self.0.close(Some(Duration::MAX))
+    }
+
+    /// For the destructors of bindings: as [`close`](Node::close), but it prints the error. Where it may not block, the node
+    /// closes with its last handle.
+    #[doc(hidden)]
+    pub fn close_or_warn(&self) {
+        if may_wait() {
+            warn_unless_closed(self.close());
+        }
     }
 
     /// A handle for in-process calls that bypass the network.
     pub(super) fn local(&self) -> LocalNode {
         let current = self.0.current.clone();
+        let (cluster, peer) = self.0.clients.peer();
         LocalNode {
             id: Box::new(move || current.id()),
-            peer: self.0.peer.clone(),
+            cluster,
+            peer,
             runtime: self.0.handle.clone(),
         }
     }
@@ -331,8 +332,8 @@ impl Node {
 }
 
 /// Validates a node's options, and resolves its addresses and paths.
-pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
-    config.start_timeout = config.start_timeout.min(MAX_START_TIMEOUT);
+pub(super) fn prepare(config: &mut NodeConfig) -> Result<()> {
+    config.start_timeout = config.start_timeout.min(NO_START_TIMEOUT);
     let tls = config.tls.is_enabled();
     let join = config.join.iter().map(|address| input::endpoint(address, tls));
     config.join = join.collect::<Result<_>>()?;
@@ -342,7 +343,14 @@ pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
             let cause = "the data directory is a distkv:// URL; pass a URL to connect instead";
             return Err(Error::invalid_argument(cause));
         }
+        // A store that exists under such a name still opens.
+        if !dir.exists() {
+            input::check_directory("data_dir", dir)?;
+        }
         prepare_storage(&input::resolve_path(dir))?;
+    }
+    if let Some(dir) = &config.backup.dir {
+        input::check_directory("backup_dir", dir)?;
     }
     config.data_dir.iter_mut().for_each(input::make_absolute);
     config.backup.dir.iter_mut().for_each(input::make_absolute);
@@ -408,7 +416,7 @@ impl Inner {
         if let Some(running) = lifecycle.running.take() {
             self.closed.send_replace(true);
             lifecycle.close_result =
-                running.close(drain.map(|it| it.min(self.drainer.time_left())));
+                running.close(drain.map(|limit| limit.min(self.drainer.time_left())));
         }
         lifecycle.close_result.as_ref().copied().map_err(Error::duplicate)
     }
@@ -426,14 +434,15 @@ impl Drop for Inner {
             self.closed.send_replace(true);
             let running = self.lifecycle.get_mut().running.take();
             if let Some((running, limit)) = running.zip(self.drainer.limit()) {
-                drop(Op::on_thread("distkv-close", move || running.close(Some(limit))));
+                drop(Op::on_thread("distkv-close", move || {
+                    warn_unless_closed(running.close(Some(limit)));
+                    Ok(())
+                }));
             }
             return;
         }
-        if self.lifecycle.get_mut().running.is_some()
-            && let Err(error) = self.close(Some(Duration::MAX))
-        {
-            tracing::warn!(%error, "node did not close cleanly");
+        if self.lifecycle.get_mut().running.is_some() {
+            warn_unless_closed(self.close(Some(Duration::MAX)));
         }
     }
 }

@@ -64,7 +64,8 @@ fn close_inside_a_callback_closes_nothing() {
         while completed && !op.is_ready() {
             std::thread::yield_now();
         }
-        let (inner, sender) = (node.clone(), sender.clone());
+        let inner = node.clone();
+        let sender = sender.clone();
         op.on_ready(move || sender.send(inner.close()).unwrap());
         let closed = receiver.recv_timeout(TIMEOUT).unwrap();
         assert_eq!(closed.unwrap_err().kind(), Kind::WouldDeadlock);

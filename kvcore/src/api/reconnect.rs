@@ -2,34 +2,27 @@
 //!
 //! Threads that the child does not have may hold any lock of the inherited client, so the new one shares nothing with it.
 
+use kvcore_rpc::{Certificates, Identity, Pool, Security};
+use kvcore_types::config::NodeConfig;
+use kvcore_types::{Error, Kind, Result};
+
 use super::client::{Client, Origin, Target};
+use super::config::client_options::ClientOptions;
 use super::execution::runtime::{Runtime, enter};
 use super::process::system;
 use super::shared;
-use crate::node::{SharedFile, with_recorded_settings};
-use crate::rpc::{Certificates, Identity, Pool, Security};
-use crate::types::config::NodeOptions;
-use crate::types::{Error, Kind, Result};
 
-impl Target {
-    fn security(&self) -> Result<Security> {
-        let recorded;
-        let (tls, token, store) = match self {
-            Target::Cluster(credentials) => (&credentials.tls, credentials.token.as_ref(), None),
-            Target::SharedStore(options) => {
-                recorded = with_recorded_settings(NodeOptions::clone(options))?;
-                (&recorded.tls, None, Some(&recorded))
-            }
-        };
-        Ok(Security {
-            tls: tls.is_enabled().then(|| Certificates::read(tls.clone(), None)).transpose()?,
-            token: token.map(|token| token.trim().into()),
-            allow_plaintext: store.is_some_and(|it| it.allow_plaintext),
-            same_user_server: store.is_some_and(|it| it.same_user_only),
-            host_keys: store.and_then(|it| it.data_dir.as_deref()).map(SharedFile::keys),
-            ..Security::default()
-        })
-    }
+/// How a client of a cluster secures its links. Blocks on the file system.
+fn cluster_security(options: &ClientOptions) -> Result<Security> {
+    Ok(Security {
+        tls: options
+            .tls
+            .is_enabled()
+            .then(|| Certificates::read(options.tls.clone(), None))
+            .transpose()?,
+        token: options.token.as_ref().map(|token| token.trim().into()),
+        ..Security::default()
+    })
 }
 
 impl Client {
@@ -42,38 +35,49 @@ impl Client {
         if !self.is_forked() {
             return Ok(self.clone());
         }
-        let Some(Origin { target, options, routes }) = self.origin() else {
+        let Some(Origin { target, options, connection }) = self.origin() else {
             return Err(Error::new(
                 Kind::Forked,
                 "the client was opened before a fork, and its node runs only in the parent; open the store as shared, or connect to the node's address",
             ));
         };
-        let (security, runtime) = (target.security()?, Runtime::shared()?);
+        let security = match target {
+            Target::Cluster => cluster_security(options)?,
+            Target::SharedStore(config) => shared::store_security(config)?,
+        };
+        let runtime = Runtime::shared()?;
         let _entered = enter(runtime.handle()).ok_or_else(|| {
             Error::new(
                 Kind::Forked,
                 "an inherited client cannot reconnect in an exit handler; open a new one",
             )
         })?;
+        let routes = &connection.latest().routes;
         let identity = Identity { cluster: Some(routes.cluster), ..Identity::default() };
         let pool =
             Pool::with_security(identity, None, &options.limits, system::environment(), security);
         pool.set_cluster_name(match target {
-            Target::Cluster(credentials) => credentials.cluster_name.clone(),
+            Target::Cluster => options.cluster_name.clone(),
             Target::SharedStore(options) => options.cluster_name.clone(),
         });
         let router = routes.start(&pool)?;
-        let participant = match target {
-            Target::Cluster(_) => None,
-            Target::SharedStore(options) => Some(shared::rejoin(options, &router)?),
-        };
-        Ok(Client::routed(
-            pool,
-            router,
-            target.clone(),
-            options.clone(),
-            runtime.clone(),
-            participant,
-        ))
+        let options = options.clone();
+        let runtime = runtime.clone();
+        Ok(match target {
+            Target::Cluster => {
+                Client::routed(pool, router, Target::Cluster, options, runtime, None)
+            }
+            Target::SharedStore(config) => {
+                let participant = shared::rejoin(config, &router)?;
+                shared::client_of_store(
+                    pool,
+                    router,
+                    NodeConfig::clone(config),
+                    options,
+                    runtime,
+                    participant,
+                )
+            }
+        })
     }
 }

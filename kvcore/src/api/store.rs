@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvcore_types::Result;
 use parking_lot::Mutex;
 
 use super::client::Client;
 use super::execution::callbacks::{in_callback, on_library_thread};
 use super::execution::op::Op;
 use super::node::Node;
+use super::participant::warn_unless_closed;
 
 /// Owns a client, and optionally its node. Dropping it closes both and waits for that, even in an asynchronous task:
 /// otherwise the end of an async `main` would skip the release of locks and the drain of an ephemeral node.
@@ -48,13 +50,17 @@ impl Store {
             return Op::ready(self.node().map_or(Ok(()), Node::close));
         }
         let parts = self.0.clone();
-        Op::on_thread_or_here("distkv-close", move || {
-            let _closing = parts.closing.lock();
-            parts.client.close();
-            let result = parts.node.as_ref().map_or(Ok(()), Node::close);
-            parts.closed.store(true, Ordering::Release);
-            result
-        })
+        Op::on_thread_or_here("distkv-close", move || parts.close())
+    }
+}
+
+impl Parts {
+    fn close(&self) -> Result<()> {
+        let _closing = self.closing.lock();
+        let client = self.client.try_close();
+        let node = self.node.as_ref().map_or(Ok(()), Node::close);
+        self.closed.store(true, Ordering::Release);
+        client.and(node)
     }
 }
 
@@ -63,13 +69,14 @@ impl Drop for Store {
         if self.client().is_forked() || self.0.closed.load(Ordering::Acquire) {
             return;
         }
-        let closing = self.close();
+        let parts = self.0.clone();
+        let closing = Op::on_thread_or_here("distkv-close", move || {
+            warn_unless_closed(parts.close());
+            Ok(())
+        });
         // Closing waits for the library's threads.
-        if !in_callback()
-            && !on_library_thread()
-            && let Err(error) = closing.wait()
-        {
-            tracing::warn!(%error, "node did not close cleanly");
+        if !in_callback() && !on_library_thread() {
+            warn_unless_closed(closing.wait());
         }
     }
 }

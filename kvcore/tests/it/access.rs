@@ -1,10 +1,8 @@
 //! Access control and TLS beyond single requests: sessions, streams, restarts, lost quorum and connection limits.
 
 use kvcore::api::{AccessChange, Kind, Node, Permission, TlsConfig};
-use kvcore::rpc::message::kv_client::KvClient;
-use kvcore::rpc::message::{
-    self, Attempt, Consistency, GetRequest, Hello, PutRequest, ScanRequest,
-};
+use kvcore_rpc::message::kv_client::KvClient;
+use kvcore_rpc::message::{self, Attempt, Consistency, GetRequest, Hello, PutRequest, ScanRequest};
 use tonic::Code;
 
 use crate::cluster::{Cluster, TIMEOUT, assert_fails, block_on, get, long_timeout, metric};
@@ -14,10 +12,8 @@ use crate::tls_cluster::{Login, TestCa, TlsCluster};
 fn users_do_not_share_retry_sessions() {
     for cluster in TlsCluster::both(2) {
         block_on(async {
-            let (a, b) = (
-                cluster.user("a", Permission::Write, "a").await,
-                cluster.user("b", Permission::Write, "b").await,
-            );
+            let a = cluster.user("a", Permission::Write, "a").await;
+            let b = cluster.user("b", Permission::Write, "b").await;
             let not_after_ms =
                 std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 300_000;
             let put = async |node, login, key: &'static str, sequence| {
@@ -127,27 +123,18 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
 }
 
 #[test]
-fn the_policy_needs_its_feature_level_and_survives_a_restart() {
-    for level in [0, 1] {
-        let ca = TestCa::new();
-        let mut options = ca.node_options();
-        (options.data_dir, options.feature_level) = (Some(ca.dir.path().join("data")), Some(level));
-        let mut cluster =
-            TlsCluster { nodes: vec![Node::start_with(options.clone()).wait().unwrap()], ca };
-        let refused = cluster.admin().create_token("root", long_timeout()).wait().unwrap_err();
-        assert_eq!(refused.kind(), Kind::Unsupported);
-        for remedy in ["distkv upgrade finalize", "finalize_upgrade()"] {
-            assert!(refused.message().contains(remedy), "{refused}");
-        }
-        cluster.admin().finalize_upgrade(long_timeout()).wait().unwrap();
-        block_on(cluster.user("a", Permission::Read, "a"));
-        cluster.admin().create_token("a", long_timeout()).wait().unwrap();
-        let before = cluster.admin().access_list(long_timeout()).wait().unwrap();
-        cluster.nodes[0].close().unwrap();
-        cluster.nodes[0] = Node::start_with(options).wait().unwrap();
-        assert_eq!(cluster.admin().access_list(long_timeout()).wait().unwrap(), before);
-        assert_eq!(before.users[0].tokens.len(), 1);
-    }
+fn the_policy_survives_a_restart() {
+    let ca = TestCa::new();
+    let mut options = ca.node_options();
+    options.data_dir = Some(ca.dir.path().join("data"));
+    let mut cluster = TlsCluster { nodes: vec![Node::start(options.clone()).wait().unwrap()], ca };
+    block_on(cluster.user("a", Permission::Read, "a"));
+    cluster.admin().create_token("a", long_timeout()).wait().unwrap();
+    let before = cluster.admin().access_list(long_timeout()).wait().unwrap();
+    cluster.nodes[0].close().unwrap();
+    cluster.nodes[0] = Node::start(options).wait().unwrap();
+    assert_eq!(cluster.admin().access_list(long_timeout()).wait().unwrap(), before);
+    assert_eq!(before.users[0].tokens.len(), 1);
 }
 
 #[test]
@@ -173,7 +160,8 @@ fn built_in_and_malformed_names_are_refused() {
 
 #[test]
 fn host_names_keys_and_the_kind_of_certificate_are_verified() {
-    let (cluster, other) = (TlsCluster::start(1), TestCa::new());
+    let cluster = TlsCluster::start(1);
+    let other = TestCa::new();
     let by_name = cluster.nodes[0].address().replace("127.0.0.1", "localhost");
     assert_eq!(
         block_on(cluster.client(&by_name, "root")).err().unwrap().kind(),
@@ -192,9 +180,11 @@ fn host_names_keys_and_the_kind_of_certificate_are_verified() {
         (TlsConfig::default(), Kind::Unauthenticated),
     ] {
         let mut options = cluster.ca.node_options();
-        (options.tls, options.bootstrap, options.join) =
-            (tls, true, vec![cluster.nodes[0].address()]);
-        assert_eq!(Node::start_with(options).wait().err().unwrap().kind(), kind);
+        options.in_memory = true;
+        options.tls = tls;
+        options.bootstrap = true;
+        options.join = vec![cluster.nodes[0].address()];
+        assert_eq!(Node::start(options).wait().err().unwrap().kind(), kind);
     }
 }
 
@@ -203,8 +193,8 @@ fn a_client_refuses_a_server_with_a_user_certificate() {
     for cluster in TlsCluster::both(1) {
         block_on(async {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (address, tls) =
-                (listener.local_addr().unwrap().to_string(), cluster.ca.server("root"));
+            let address = listener.local_addr().unwrap().to_string();
+            let tls = cluster.ca.server("root");
             let serve = async {
                 let mut open = Vec::new();
                 loop {
@@ -237,7 +227,8 @@ fn a_connection_ends_when_its_certificate_expires() {
 #[test]
 fn idle_connections_are_limited_and_do_not_block_clients() {
     for cluster in TlsCluster::both(1) {
-        let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
+        let node = &cluster.nodes[0];
+        let address = cluster.nodes[0].address();
         let silent: Vec<_> =
             (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
         block_on(cluster.client(&address, "root")).unwrap();
@@ -255,12 +246,13 @@ fn switching_from_tls_to_plaintext_requires_opt_in() {
     let ca = TestCa::new();
     let mut options = ca.node_options();
     options.data_dir = Some(ca.dir.path().join("data"));
-    Node::start_with(options.clone()).wait().unwrap().close().unwrap();
+    Node::start(options.clone()).wait().unwrap().close().unwrap();
     options.tls = TlsConfig::default();
+    options.same_user_only = true;
     for (allow_plaintext, starts) in [(false, false), (true, true), (false, true)] {
         options.allow_plaintext = allow_plaintext;
         assert_eq!(
-            Node::start_with(options.clone()).wait().and_then(|node| node.close()).is_ok(),
+            Node::start(options.clone()).wait().and_then(|node| node.close()).is_ok(),
             starts
         );
     }
@@ -268,12 +260,14 @@ fn switching_from_tls_to_plaintext_requires_opt_in() {
 
 #[test]
 fn a_failed_first_start_with_tls_does_not_require_it_later() {
-    let (ca, plain) = (TestCa::new(), Cluster::start(1, 1, true));
+    let ca = TestCa::new();
+    let plain = Cluster::start(1, 1, true);
     let mut options = ca.node_options();
-    (options.data_dir, options.join) = (Some(ca.dir.path().join("data")), vec![plain.endpoints()]);
-    assert!(Node::start_with(options.clone()).wait().is_err());
+    options.data_dir = Some(ca.dir.path().join("data"));
+    options.join = vec![plain.endpoints()];
+    assert!(Node::start(options.clone()).wait().is_err());
     options.tls = TlsConfig::default();
-    Node::start_with(options).wait().unwrap().close().unwrap();
+    Node::start(options).wait().unwrap().close().unwrap();
 }
 
 #[test]
@@ -291,19 +285,21 @@ fn raft_messages_from_a_non_member_count_as_denials() {
 
 #[test]
 fn concatenated_bundles_load_and_errors_do_not_leak_the_key() {
-    let (ca, other) = (TestCa::new(), TestCa::new());
+    let ca = TestCa::new();
+    let other = TestCa::new();
     let mut options = ca.node_options();
-    let (dir, read) =
-        (options.tls.dir.clone().unwrap(), |path| std::fs::read_to_string(path).unwrap());
-    let (ours, theirs) = (read(dir.join("ca.crt")), read(other.issue("node", 60).join("ca.crt")));
+    let dir = options.tls.dir.clone().unwrap();
+    let read = |path| std::fs::read_to_string(path).unwrap();
+    let ours = read(dir.join("ca.crt"));
+    let theirs = read(other.issue("node", 60).join("ca.crt"));
     for bundle in [
         format!("{theirs}\u{feff}{ours}"),
         format!("{}{ours}", theirs.trim()),
         format!("{}\u{feff}{ours}", theirs.trim()),
     ] {
         std::fs::write(dir.join("ca.crt"), bundle).unwrap();
-        Node::start_with(options.clone()).wait().unwrap().close().unwrap();
+        Node::start(options.clone()).wait().unwrap().close().unwrap();
     }
     options.tls.key = Some(read(dir.join("tls.key")).into());
-    assert!(!Node::start_with(options).wait().err().unwrap().to_string().contains("PRIVATE KEY"));
+    assert!(!Node::start(options).wait().err().unwrap().to_string().contains("PRIVATE KEY"));
 }

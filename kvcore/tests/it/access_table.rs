@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kvcore::api::{AccessChange, Bytes, Kind, Permission};
-use kvcore::rpc::message::{self, DESCRIPTORS, Hello};
+use kvcore_rpc::message::{self, DESCRIPTORS, Hello};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::{Value, json};
@@ -184,6 +184,8 @@ const MESSAGES: &[(&str, &str, Privilege)] = &[
     ),
     ("operate", r#"{"backup_done": "1"}"#, Backup),
     ("operate", r#"{"restore_prefix": {}}"#, Admin),
+    ("operate", r#"{"recover": true}"#, Admin),
+    ("operate", r#"{"recover_step": ""}"#, Node),
     ("operate", r#"{"clients": {}, "local": true}"#, Node),
     ("operate", r#"{"disconnect": "nobody", "local": true}"#, Node),
     ("route", "{}", User),
@@ -398,12 +400,16 @@ fn bad_credentials_allow_nothing() {
 
 #[test]
 fn a_retired_secret_allows_nothing() {
-    let (new, old) = (TestCa::of_secret(), TestCa::of_secret());
-    let (file, current) = (new.secret_file.clone().unwrap(), new.secret());
+    let new = TestCa::of_secret();
+    let old = TestCa::of_secret();
+    let file = new.secret_file.clone().unwrap();
+    let current = new.secret();
     std::fs::write(&file, format!("{current}\n{}\n", old.secret())).unwrap();
-    let (cluster, login) = (TlsCluster::start_with(new, 2), old.login("node"));
+    let cluster = TlsCluster::start_with(new, 2);
+    let login = old.login("node");
     block_on(async {
-        let (privileges, refusal) = (&[User, Read, Write, Admin, Node], Kind::Unauthenticated);
+        let privileges = &[User, Read, Write, Admin, Node];
+        let refusal = Kind::Unauthenticated;
         Caller { name: "still listed", login: login.clone(), privileges, refusal }
             .check(&cluster)
             .await;
@@ -475,7 +481,8 @@ fn a_reader_cannot_delete_a_prefix() {
         block_on(async {
             let connection =
                 cluster.connect(0, &cluster.user("reader", Permission::Read, "key").await);
-            let method = methods(&descriptors()).into_iter().find(|it| it.name() == "DeletePrefix");
+            let method =
+                methods(&descriptors()).into_iter().find(|method| method.name() == "DeletePrefix");
             let denial = rpc(&connection, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
             assert_eq!(denial, Some(Kind::PermissionDenied));
         });

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use kvcore::api::{
     self, AccessChange, BackupInfo, BackupOptions, Bytes, Change, Client, Expiry, Founding, Kind,
-    Node, NodeConfig, NodeOptions, Permission, Progress, RestoreOptions, ScanOptions, Survival,
+    LockOptions, Node, NodeConfig, Permission, Progress, RestoreOptions, ScanOptions, Survival,
 };
-use kvcore::backup::{Reader, Source};
+use kvcore_archive::backup::{Reader, Source};
 use tempfile::{TempDir, tempdir};
 
 use crate::cluster::{
@@ -29,6 +29,7 @@ pub fn backup_options() -> BackupOptions {
 pub fn restore_options() -> RestoreOptions {
     let mut options = RestoreOptions::default();
     options.timeout = Some(TIMEOUT);
+    options.keep_tokens = true;
     options
 }
 
@@ -46,7 +47,8 @@ fn join_both(first: &Node, dirs: [&Path; 2]) -> [Node; 2] {
 
 /// Every key with its value and revision.
 pub fn contents(client: &Client) -> BTreeMap<Bytes, (Bytes, u64)> {
-    let (scan, mut all) = (client.scan(ScanOptions::default()).unwrap(), BTreeMap::new());
+    let scan = client.scan(ScanOptions::default()).unwrap();
+    let mut all = BTreeMap::new();
     loop {
         let page = scan.next().wait().unwrap();
         if page.is_empty() {
@@ -69,7 +71,8 @@ struct Sample {
 
 impl Sample {
     fn take() -> Sample {
-        let (dir, node) = (tempdir().unwrap(), start(None, Some(4)).unwrap());
+        let dir = tempdir().unwrap();
+        let node = start(None, Some(4)).unwrap();
         let client = node.client().unwrap();
         (0..100)
             .for_each(|n| assert!(put(&client, &format!("key {n}"), &n.to_string()).unwrap() > 0));
@@ -88,7 +91,7 @@ impl Sample {
         let keys = contents(&client);
         let lease = client.lease(HOUR, long_timeout()).wait().unwrap();
         expiring("leased", Expiry::Lease(lease.id()));
-        let lock = client.lock("job".into(), HOUR, None).wait().unwrap();
+        let lock = client.lock("job".into(), HOUR, None, LockOptions::default()).wait().unwrap();
         for change in [
             AccessChange::AddUser { user: "app".into() },
             AccessChange::AddRole { role: "reader".into() },
@@ -108,7 +111,8 @@ impl Sample {
         let info = client.backup(file.clone(), backup_options()).wait().unwrap();
         assert_eq!(metric(&node, "backups_in_progress"), 0);
         lock.release().wait().unwrap();
-        let token = client.lock("job".into(), HOUR, None).wait().unwrap().token();
+        let token =
+            client.lock("job".into(), HOUR, None, LockOptions::default()).wait().unwrap().token();
         let access = client.access_list(long_timeout()).wait().unwrap();
         Sample { dir, file, info, keys, access, token }
     }
@@ -126,7 +130,8 @@ impl Sample {
         );
         assert_eq!(remaining("ttl cleared"), None);
         assert_ne!(client.status().wait().unwrap().cluster, self.info.cluster);
-        let lock = client.try_lock("job".into(), HOUR).wait().unwrap().unwrap();
+        let lock =
+            client.try_lock("job".into(), HOUR, LockOptions::default()).wait().unwrap().unwrap();
         assert!(lock.token() > self.token + (1 << 39));
         lock.release().wait().unwrap();
         lock.token()
@@ -139,7 +144,7 @@ fn a_restored_directory_starts_a_cluster_that_others_join() {
     assert_eq!((sample.info.keys, sample.info.omitted, sample.info.users), (105, 2, 1));
     assert_eq!(api::verify_backup(sample.file.clone(), None).wait().unwrap(), sample.info);
     let dir = |name: &str| sample.dir.path().join(name);
-    let mut options = RestoreOptions::default();
+    let mut options = restore_options();
     options.partitions = Some(8);
     assert_eq!(
         api::restore(sample.file.clone(), dir("first"), options).wait().unwrap(),
@@ -158,46 +163,67 @@ fn a_restored_directory_starts_a_cluster_that_others_join() {
     eventually("the others lead", || client.count(Bytes::new(), long_timeout()).wait().is_ok());
     sample.check(&client);
 
-    api::restore(sample.file.clone(), dir("again"), RestoreOptions::default()).wait().unwrap();
+    api::restore(sample.file.clone(), dir("again"), restore_options()).wait().unwrap();
     let again = start(Some(dir("again")), None).unwrap();
     assert!(sample.check(&again.client().unwrap()) > token + 1000);
 }
 
 #[test]
 fn a_restore_from_a_cluster_with_tls_does_not_start_without_it() {
-    let (dir, secure) = (tempdir().unwrap(), TlsCluster::start(1));
-    let (file, data) = (dir.path().join("backup"), dir.path().join("data"));
+    let dir = tempdir().unwrap();
+    let secure = TlsCluster::start(1);
+    let file = dir.path().join("backup");
+    let data = dir.path().join("data");
     secure.admin().backup(file.clone(), backup_options()).wait().unwrap();
     api::restore(file, data.clone(), RestoreOptions::default()).wait().unwrap();
     assert!(start(Some(data.clone()), None).err().unwrap().message().contains("last ran with TLS"));
     let mut options = secure.ca.node_options();
-    (options.data_dir, options.founding) = (Some(data), Founding::default());
-    Node::start_with(options).wait().unwrap().close().unwrap();
+    options.data_dir = Some(data);
+    options.founding = Founding::default();
+    Node::start(options).wait().unwrap().close().unwrap();
 }
 
 #[test]
-fn a_restored_ttl_expires() {
-    let (dir, node) = (tempdir().unwrap(), start(None, None).unwrap());
-    let (client, file) = (node.client().unwrap(), dir.path().join("backup"));
+fn the_ttls_of_a_backup_keep_running() {
+    let dir = tempdir().unwrap();
+    let node = start(None, None).unwrap();
+    let client = node.client().unwrap();
+    let file = dir.path().join("backup");
+    let restore = |name: &str| {
+        let data = dir.path().join(name);
+        api::restore(file.clone(), data.clone(), restore_options()).wait().unwrap();
+        data
+    };
+    put_with(&client, "long", Expiry::After(HOUR)).unwrap();
     eventually("a backup has the key", || {
-        put_with(&client, "key", Expiry::After(Duration::from_secs(1))).unwrap();
-        client.backup(file.clone(), backup_options()).wait().unwrap().keys == 1
+        put_with(&client, "short", Expiry::After(Duration::from_secs(1))).unwrap();
+        client.backup(file.clone(), backup_options()).wait().unwrap().keys == 2
     });
-    api::restore(file.clone(), dir.path().join("data"), RestoreOptions::default()).wait().unwrap();
-    let restored =
-        [start(Some(dir.path().join("data")), None).unwrap(), start(None, None).unwrap()];
-    restored[1].client().unwrap().restore(file, restore_options()).wait().unwrap();
-    for node in &restored {
-        eventually("it expires", || metric(node, "keys_expired_total") == 1);
+    let restored_early = restore("early");
+    // The first second of a downtime does not count.
+    put_with(&client, "later", Expiry::After(Duration::from_millis(2200))).unwrap();
+    eventually("time passes", || get(&client, "later").unwrap().is_none());
+
+    let nodes =
+        [Some(restored_early), Some(restore("late")), None].map(|data| start(data, None).unwrap());
+    nodes[2].client().unwrap().restore(file.clone(), restore_options()).wait().unwrap();
+    for node in &nodes {
+        let client = node.client().unwrap();
+        assert_eq!(get(&client, "short").unwrap(), None);
+        let ttl = client.ttl("long".into(), long_timeout()).wait().unwrap().unwrap();
+        assert!(ttl.remaining.unwrap() < HOUR - Duration::from_secs(1));
     }
 }
 
 #[test]
 fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
-    let (sample, cluster) = (Sample::take(), Cluster::start(3, 8, false));
+    let sample = Sample::take();
+    let cluster = Cluster::start(3, 8, false);
     let client = thin_client(&cluster);
-    let ((reached, reached_rx), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
-    let (mut options, resumed) = (restore_options(), Mutex::new(resumed));
+    let (reached, reached_rx) = mpsc::channel();
+    let (resume, resumed) = mpsc::channel::<()>();
+    let mut options = restore_options();
+    let resumed = Mutex::new(resumed);
     options.progress = Some(Arc::new(move |progress: Progress| {
         if progress.keys > 0 && reached.send(()).is_ok() {
             resumed.lock().unwrap().recv().unwrap_err();
@@ -227,8 +253,8 @@ fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
 #[test]
 fn a_refused_restore_changes_nothing() {
     let sample = Sample::take();
-    let (whole, path) =
-        (fs::read(&sample.file).unwrap(), |name: &str| sample.dir.path().join(name));
+    let whole = fs::read(&sample.file).unwrap();
+    let path = |name: &str| sample.dir.path().join(name);
     fs::write(path("truncated"), &whole[..whole.len() - 1]).unwrap();
     fs::write(path("newer"), [&whole[..14], &[99, 0], &whole[16..]].concat()).unwrap();
     let empty = start(None, Some(4)).unwrap();
@@ -237,35 +263,22 @@ fn a_refused_restore_changes_nothing() {
         ("newer", Kind::Unsupported),
         ("absent", Kind::InvalidArgument),
     ] {
-        let error =
-            api::restore(path(name), path("data"), RestoreOptions::default()).wait().unwrap_err();
+        let error = api::restore(path(name), path("data"), restore_options()).wait().unwrap_err();
         assert_eq!((error.kind(), path("data").exists()), (kind, false), "{error}");
         assert_fails(empty.client().unwrap().restore(path(name), restore_options()).wait(), kind);
     }
     assert_eq!(put(&empty.client().unwrap(), "mine", "v").unwrap(), 1);
 
-    let mut old = NodeOptions::default();
-    old.feature_level = Some(4);
-    let clusters = [
-        (empty, "written to"),
-        (start(None, Some(2)).unwrap(), "partitions"),
-        (Node::start_with(old).wait().unwrap(), "finalize"),
-    ];
-    for (node, cause) in clusters {
-        let client = node.client().unwrap();
-        let before = contents(&client);
-        let error = client.restore(sample.file.clone(), restore_options()).wait().unwrap_err();
-        assert!(error.to_string().contains(cause), "{error}");
-        assert_eq!(contents(&client), before);
-    }
+    let client = empty.client().unwrap();
+    let before = contents(&client);
+    let error = client.restore(sample.file.clone(), restore_options()).wait().unwrap_err();
+    assert!(error.to_string().contains("written to"), "{error}");
+    assert_eq!(contents(&client), before);
 
     let node = start(Some(path("used")), None).unwrap();
     put(&node.client().unwrap(), "mine", "v").unwrap();
-    let refusal = || {
-        api::restore(sample.file.clone(), path("used"), RestoreOptions::default())
-            .wait()
-            .unwrap_err()
-    };
+    let refusal =
+        || api::restore(sample.file.clone(), path("used"), restore_options()).wait().unwrap_err();
     assert!(refusal().message().contains("already open"));
     node.close().unwrap();
     assert!(refusal().message().contains("already holds"));
@@ -274,7 +287,8 @@ fn a_refused_restore_changes_nothing() {
 }
 
 fn values(file: &Path) -> BTreeMap<String, String> {
-    let (reader, mut values) = (Reader::open(Source::File(file.into())).unwrap(), BTreeMap::new());
+    let reader = Reader::open(Source::File(file.into())).unwrap();
+    let mut values = BTreeMap::new();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let read = reader.read_all(&mut |records, _| {
         values.extend(records.iter().map(|record| (text(record.key), text(record.value))));
@@ -286,9 +300,11 @@ fn values(file: &Path) -> BTreeMap<String, String> {
 
 #[test]
 fn a_backup_is_a_consistent_snapshot_under_concurrent_writes() {
-    let (dir, cluster, done) =
-        (tempdir().unwrap(), Cluster::start(3, 8, false), AtomicBool::new(false));
-    let (client, file) = (thin_client(&cluster), dir.path().join("backup"));
+    let dir = tempdir().unwrap();
+    let cluster = Cluster::start(3, 8, false);
+    let done = AtomicBool::new(false);
+    let client = thin_client(&cluster);
+    let file = dir.path().join("backup");
     std::thread::scope(|scope| {
         let _stop_guard = StopOnDrop(&done);
         let rounds = || (1..).take_while(|_| !done.load(Ordering::Relaxed));

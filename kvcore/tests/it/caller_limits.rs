@@ -2,9 +2,9 @@
 
 use futures::future::join_all;
 use kvcore::api::{Change, Kind, NodeConfig, Permission, WatchOptions};
-use kvcore::rpc::message::coordination_client::CoordinationClient;
-use kvcore::rpc::message::watch_request::Target;
-use kvcore::rpc::message::{WatchRequest, WatchResponse};
+use kvcore_rpc::message::coordination_client::CoordinationClient;
+use kvcore_rpc::message::watch_request::Target;
+use kvcore_rpc::message::{WatchRequest, WatchResponse};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
@@ -46,7 +46,8 @@ async fn watch(channel: &Channel) -> Result<Streaming<WatchResponse>, Status> {
 
 /// Reads a listing, which must be complete and in order unless it fails.
 async fn read(stream: Result<Streaming<WatchResponse>, Status>) -> Result<(), Status> {
-    let (mut stream, mut keys) = (stream?, Vec::new());
+    let mut stream = stream?;
+    let mut keys = Vec::new();
     while let Some(response) = stream.message().await? {
         keys.extend(response.events.into_iter().map(|event| event.key));
         if response.synced {
@@ -61,7 +62,8 @@ async fn read(stream: Result<Streaming<WatchResponse>, Status>) -> Result<(), St
 fn unread_watches_end_at_their_callers_share_and_others_are_served() {
     let cluster = filled();
     block_on(async {
-        let (heavy, light) = (connect(&cluster).await, connect(&cluster).await);
+        let heavy = connect(&cluster).await;
+        let light = connect(&cluster).await;
         let mut unread = Vec::new();
         // One caller's listings run in turn, so this one ends after the earlier ones have stalled.
         let refusal = loop {
@@ -110,7 +112,8 @@ fn a_user_has_one_share_of_the_subscriptions_through_all_nodes() {
 fn the_results_of_closed_clients_do_not_block_other_users() {
     let cluster = TlsCluster::start(1);
     block_on(async {
-        let (address, mut commits) = (cluster.nodes[0].address(), 0);
+        let address = cluster.nodes[0].address();
+        let mut commits = 0;
         for user in ["heavy", "light"] {
             cluster.user(user, Permission::Write, "").await;
         }

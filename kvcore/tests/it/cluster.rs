@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvcore::api::{
-    CallOptions, Change, Changed, Client, ClientOptions, Error, Expiry, Kind, Node, Result,
+    CallOptions, Change, Changed, Client, ClientOptions, Error, Expiry, Kind, Node, PutOptions,
+    Result,
 };
-use kvcore::types::config::NodeConfig;
+use kvcore_types::config::NodeConfig;
 use tempfile::TempDir;
 
 /// Timeout for expected events.
@@ -44,7 +45,7 @@ impl Cluster {
                 None => config.founding.partitions = Some(partitions),
                 Some((first, _)) => config.join = vec![first.listen.clone()],
             }
-            let node = Node::start(config.clone()).wait().unwrap();
+            let node = start_member(config.clone());
             config.listen = node.address();
             members.push((config, Some(node)));
         }
@@ -83,7 +84,7 @@ impl Cluster {
         let others: Vec<String> = self.nodes.iter().map(|(c, _)| c.listen.clone()).collect();
         let (config, node) = &mut self.nodes[number];
         config.join = others.into_iter().filter(|address| *address != config.listen).collect();
-        *node = Some(Node::start(config.clone()).wait().unwrap());
+        *node = Some(start_member(config.clone()));
     }
 
     /// Waits until every running node reports all members and no moving, degraded or leaderless partition.
@@ -108,6 +109,13 @@ impl Cluster {
     }
 }
 
+/// Starts a member, in memory unless it has a directory.
+pub fn start_member(config: NodeConfig) -> Node {
+    let mut options = config;
+    options.in_memory = options.data_dir.is_none();
+    Node::start(options).wait().unwrap()
+}
+
 /// Sets a stop flag on drop, so that scoped threads exit even if the test panics.
 pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
@@ -127,7 +135,8 @@ pub fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
 }
 
 pub fn put(client: &Client, key: &str, value: &str) -> Result<u64> {
-    let (key, value) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
+    let key = Bytes::from(key.to_owned());
+    let value = Bytes::from(value.to_owned());
     client.put(key, value, CallOptions::default()).wait()
 }
 
@@ -142,12 +151,19 @@ pub fn delete(client: &Client, key: &str) -> Result<bool> {
 
 /// The value of a series, named without the prefix `distkv_`.
 pub fn metric(node: &Node, series: &str) -> u64 {
-    let (text, prefix) = (node.metrics().wait().unwrap(), format!("distkv_{series} "));
+    let text = node.metrics().wait().unwrap();
+    let prefix = format!("distkv_{series} ");
     text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
 }
 
 pub fn put_with(client: &Client, key: impl Into<Bytes>, expiry: Expiry) -> Result<u64> {
-    client.put_with(key.into(), "v".into(), expiry, None, long_timeout()).wait()
+    client
+        .put(
+            key.into(),
+            "v".into(),
+            PutOptions { call: long_timeout(), expiry, ..PutOptions::default() },
+        )
+        .wait()
 }
 
 pub fn write_atomically(client: &Client, writes: Vec<Change>) -> Result<Vec<Changed>> {
@@ -185,7 +201,8 @@ pub fn start_in(dir: &Path) -> Node {
 
 pub fn start_with_quota(inflight_bytes: usize, partitions: Option<u16>) -> Node {
     let mut config = NodeConfig::default();
-    (config.limits.inflight_bytes, config.founding.partitions) = (inflight_bytes, partitions);
+    config.limits.inflight_bytes = inflight_bytes;
+    config.founding.partitions = partitions;
     Node::start(config).wait().unwrap()
 }
 

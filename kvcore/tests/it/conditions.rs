@@ -18,7 +18,8 @@ fn conditions_are_enforced_at_every_node_and_conflicts_report_the_revision() {
     let cluster = Cluster::start(3, 8, false);
     let thin = cluster.connect();
     let clients = [cluster.client(0), cluster.client(1), cluster.client(2), thin];
-    let (key, value) = (Bytes::from_static(b"key"), Bytes::from_static(b"value"));
+    let key = Bytes::from_static(b"key");
+    let value = Bytes::from_static(b"value");
     for (number, client) in clients.iter().enumerate() {
         let other = &clients[(number + 1) % clients.len()];
         let put = |client: &Client, options| client.put(key.clone(), value.clone(), options).wait();

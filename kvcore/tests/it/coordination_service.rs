@@ -1,12 +1,13 @@
 //! The public `Coordination` service, through a generated gRPC client.
 
-use kvcore::rpc::message::coordination_client::CoordinationClient;
-use kvcore::rpc::message::key_expiry::Expiry;
-use kvcore::rpc::message::watch_request::Target;
-use kvcore::rpc::message::{
-    ExpiringChange, GetTtlRequest, GrantLeaseRequest, IncrementKeepingTtlRequest, KeyCheck,
-    KeyExpiry, LeaseRequest, LockRequest, SetTtlRequest, WatchEvent, WatchRequest, WatchResponse,
-    WriteRequest,
+use kvcore_rpc::message::coordination_client::CoordinationClient;
+use kvcore_rpc::message::key_expiry::Expiry;
+use kvcore_rpc::message::kv_client::KvClient;
+use kvcore_rpc::message::watch_request::Target;
+use kvcore_rpc::message::{
+    ExpiringChange, GetTtlRequest, GrantLeaseRequest, IncrementKeepingTtlRequest, IncrementRequest,
+    KeyCheck, KeyExpiry, LeaseRequest, LockRequest, SetTtlRequest, WatchEvent, WatchRequest,
+    WatchResponse, WriteRequest,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
@@ -63,8 +64,8 @@ fn a_watch_lists_then_streams_and_resumes_on_another_node() {
         };
         assert_ne!(end.code(), Code::NotFound);
         let mut client = connect(&cluster, 1).await;
-        let (mut stream, mut all) =
-            (client.watch(watch(&cursor)).await.unwrap().into_inner(), Vec::new());
+        let mut stream = client.watch(watch(&cursor)).await.unwrap().into_inner();
+        let mut all = Vec::new();
         while all.len() < 2 {
             all.extend(
                 events(&mut stream).await.0.into_iter().map(|event| (event.key, event.value)),
@@ -158,6 +159,20 @@ fn increments_and_writes_keep_a_ttl() {
         client.write_keeping_ttl(write("k", None)).await.unwrap();
         let ttl = client.get_ttl(GetTtlRequest { key: "k".into() }).await.unwrap().into_inner();
         assert!((HOUR_MS / 2..=HOUR_MS + 1).contains(&ttl.remaining_ms.unwrap()), "{ttl:?}");
+
+        let mut kv = KvClient::new(channel(&cluster, 0).await);
+        let counter = IncrementKeepingTtlRequest {
+            key: "n".into(),
+            ttl_ms: Some(HOUR_MS),
+            ..Default::default()
+        };
+        client.increment_keeping_ttl(counter).await.unwrap();
+        for (keep_ttl, expires) in [(None, true), (Some(false), false)] {
+            let request = IncrementRequest { key: "n".into(), keep_ttl, ..Default::default() };
+            kv.increment(request).await.unwrap();
+            let ttl = client.get_ttl(GetTtlRequest { key: "n".into() }).await.unwrap().into_inner();
+            assert_eq!(ttl.remaining_ms.is_some(), expires);
+        }
     });
     cluster.close();
 }

@@ -31,7 +31,8 @@ fn a_small_store_stays_small_however_often_it_is_opened() {
 fn the_reserve_grows_with_the_log_and_both_shrink_when_overwrites_stop() {
     let dir = tempfile::tempdir().unwrap();
     let node = start_in(dir.path());
-    let (client, reserve) = (node.client().unwrap(), dir.path().join("reserve"));
+    let client = node.client().unwrap();
+    let reserve = dir.path().join("reserve");
     assert!((MIB..=4 * MIB).contains(&usage(&reserve)));
     for round in 0..200 {
         client.put("key".into(), vec![round; 100_000].into(), long_timeout()).wait().unwrap();

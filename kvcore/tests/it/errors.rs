@@ -111,7 +111,9 @@ fn unreachable_node_lost_quorum_and_timeout() {
     assert_kind(&failure.wait().err().unwrap(), Kind::Unavailable, true, false);
     let mut cluster = Cluster::start(3, 1, false);
     let client = cluster.client(0);
-    let timed_out = client.put(key(), key(), timeout_ms(0)).wait().unwrap_err();
+    // Timers tick once a millisecond, so a put may be answered before even this timeout ends.
+    let put_without_time = |_| client.put(key(), key(), timeout_ms(0)).wait().err();
+    let timed_out = (0..10_000).find_map(put_without_time).unwrap();
     assert_kind(&timed_out, Kind::Timeout, true, true);
     put(&client, "key", "value").unwrap();
     cluster.stop(1);
@@ -147,7 +149,8 @@ fn writes_in_flight_during_quorum_loss() {
             cluster.stop(2);
             quorum_lost.store(true, Ordering::SeqCst);
         });
-        let (mut outcomes, mut after) = (vec![("0".to_owned(), None)], 0);
+        let mut outcomes = vec![("0".to_owned(), None)];
+        let mut after = 0;
         while after < 3 {
             after += usize::from(quorum_lost.load(Ordering::SeqCst));
             let value = outcomes.len().to_string();
@@ -191,7 +194,8 @@ fn writes_in_flight_during_quorum_loss() {
 
 #[test]
 fn joining_another_cluster_fails() {
-    let (one, other) = (Cluster::start(1, 4, true), Cluster::start(1, 4, false));
+    let one = Cluster::start(1, 4, true);
+    let other = Cluster::start(1, 4, false);
     let dir = tempfile::tempdir().unwrap();
     let config = NodeConfig { data_dir: Some(dir.path().join("n")), ..NodeConfig::default() };
     let joining = |endpoints: String| NodeConfig { join: vec![endpoints], ..config.clone() };

@@ -8,9 +8,9 @@ use std::thread;
 
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Client, ClientOptions, Node};
-use kvcore::types::config::NodeConfig;
+use kvcore_types::config::NodeConfig;
 
-use crate::cluster::{eventually, get, long_timeout, put, unused_address};
+use crate::cluster::{eventually, get, long_timeout, put, start_member, unused_address};
 
 /// Marks a write whose response the proxy drops.
 const MARKER: &[u8] = b"drop the response to this";
@@ -30,8 +30,11 @@ impl Proxy {
             for client in listener.incoming().map_while(Result::ok) {
                 let Ok(server) = TcpStream::connect(&target) else { continue };
                 let muted = Arc::new(AtomicBool::new(false));
-                let (client2, server2) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-                let (upstream, downstream, mute) = (proxy.clone(), proxy.clone(), muted.clone());
+                let client2 = client.try_clone().unwrap();
+                let server2 = server.try_clone().unwrap();
+                let upstream = proxy.clone();
+                let downstream = proxy.clone();
+                let mute = muted.clone();
                 thread::spawn(move || upstream.forward(client, server, &mute, true));
                 thread::spawn(move || downstream.forward(server2, client2, &muted, false));
             }
@@ -70,7 +73,7 @@ fn start_behind_proxy() -> (TcpListener, String, Node) {
     let advertise = Some(listener.local_addr().unwrap().to_string());
     let mut config = NodeConfig { advertise, listen: unused_address(), ..NodeConfig::default() };
     config.founding.partitions = Some(1);
-    (listener, config.listen.clone(), Node::start(config).wait().unwrap())
+    (listener, config.listen.clone(), start_member(config))
 }
 
 #[test]
@@ -109,8 +112,10 @@ fn start_lossy_proxy(listener: TcpListener, target: String, dropped: Arc<AtomicU
     thread::spawn(move || {
         for client in listener.incoming().map_while(Result::ok) {
             let Ok(server) = TcpStream::connect(&target) else { continue };
-            let (client2, server2) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-            let (responses, dropped) = (responses.clone(), dropped.clone());
+            let client2 = client.try_clone().unwrap();
+            let server2 = server.try_clone().unwrap();
+            let responses = responses.clone();
+            let dropped = dropped.clone();
             thread::spawn(move || forward_while(client, server, &|_| true));
             thread::spawn(move || {
                 // Forward the first chunks, so that the handshake succeeds.

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Check, Client, Error, Expiry, Kind, Node, NodeOptions, Result,
-    WatchOptions,
+    Bytes, CallOptions, Change, Check, Client, CommitOptions, Error, Expiry, Kind, LockOptions,
+    PutOptions, WatchOptions,
 };
 
 use crate::cluster::{
-    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_error, assert_fails, count, eventually, get,
-    long_timeout, metric, put, put_with, start_in, thin_client,
+    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_fails, count, eventually, get, long_timeout, metric,
+    put_with, start_in, thin_client,
 };
 use crate::watches::{next, open};
 
@@ -28,15 +28,15 @@ fn total(cluster: &Cluster, series: &str) -> u64 {
 fn keys_of_a_transaction_expire_after_their_ttl_with_events() {
     let cluster = Cluster::start(3, 8, false);
     let client = thin_client(&cluster);
-    let (watch, started) = (open(&client, WatchOptions::prefix("")), Instant::now());
+    let watch = open(&client, WatchOptions::prefix(""));
+    let started = Instant::now();
     let write = |n| {
         let expiry = if n < 3000 { Expiry::After(SHORT) } else { Expiry::Never };
         (Change::Put { key: format!("{n}").into(), value: Bytes::new() }, expiry)
     };
-    client
-        .commit_with(Vec::new(), (0..3010).map(write).collect(), None, long_timeout())
-        .wait()
-        .unwrap();
+    let (writes, expiries) = (0..3010).map(write).unzip();
+    let options = CommitOptions { call: long_timeout(), expiries, fence: None };
+    client.commit(Vec::new(), writes, options).wait().unwrap();
     let deletes = (0..6010).filter(|_| next(&watch).value.is_none());
     assert_eq!(deletes.inspect(|_| assert!(started.elapsed() >= SHORT)).count(), 3000);
     assert_eq!(count(&client, ""), 10);
@@ -71,7 +71,8 @@ fn a_key_that_transactions_keep_locking_still_expires() {
 #[test]
 fn keys_that_expire_during_downtime_are_absent_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    let (node, ttl) = (start_in(dir.path()), Duration::from_secs(2));
+    let node = start_in(dir.path());
+    let ttl = Duration::from_secs(2);
     let client = node.client().unwrap();
     put_with(&client, "later", Expiry::After(HOUR)).unwrap();
     let lease = client.lease(ttl, long_timeout()).wait().unwrap();
@@ -93,22 +94,22 @@ fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
     let cluster = Cluster::start(3, 8, false);
     let client = thin_client(&cluster);
     for _ in 0..5 {
-        let (lease, written) =
-            (client.lease(HOUR, long_timeout()).wait().unwrap(), AtomicU64::new(0));
+        let lease = client.lease(HOUR, long_timeout()).wait().unwrap();
+        let written = AtomicU64::new(0);
         let expiry = Expiry::Lease(lease.id());
         std::thread::scope(|scope| {
             for keys in [1, 1, 3, 3] {
-                let (client, written) = (&client, &written);
+                let client = &client;
+                let written = &written;
                 scope.spawn(move || {
                     let error = loop {
                         let key =
                             || format!("k/{}", written.fetch_add(1, Ordering::Relaxed)).into();
                         let writes = (0..keys)
                             .map(|_| (Change::Put { key: key(), value: Bytes::new() }, expiry));
-                        if let Err(error) = client
-                            .commit_with(Vec::new(), writes.collect(), None, long_timeout())
-                            .wait()
-                        {
+                        let (writes, expiries) = writes.unzip();
+                        let options = CommitOptions { call: long_timeout(), expiries, fence: None };
+                        if let Err(error) = client.commit(Vec::new(), writes, options).wait() {
                             break error;
                         }
                     };
@@ -129,7 +130,8 @@ fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
 #[test]
 fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
     let cluster = Cluster::start(3, 4, false);
-    let (client, other) = (thin_client(&cluster), thin_client(&cluster));
+    let client = thin_client(&cluster);
+    let other = thin_client(&cluster);
     let dropped = client.lease(HOUR, long_timeout()).wait().unwrap();
     put_with(&client, "dropped", Expiry::Lease(dropped.id())).unwrap();
     drop(dropped);
@@ -149,7 +151,8 @@ fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
 #[test]
 fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
     let mut cluster = Cluster::start(3, 2, true);
-    let (client, ttl) = (thin_client(&cluster), Duration::from_secs(2));
+    let client = thin_client(&cluster);
+    let ttl = Duration::from_secs(2);
     let lease = client.lease(ttl, long_timeout()).wait().unwrap();
     put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
     (0..2).for_each(|node| cluster.stop(node));
@@ -162,7 +165,8 @@ fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
 #[test]
 fn a_lease_renews_after_a_single_node_restart_but_reports_the_loss() {
     let mut cluster = Cluster::start(1, 2, true);
-    let (client, ttl) = (thin_client(&cluster), Duration::from_secs(2));
+    let client = thin_client(&cluster);
+    let ttl = Duration::from_secs(2);
     let lease = client.lease(ttl, long_timeout()).wait().unwrap();
     put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
     cluster.stop(0);
@@ -177,25 +181,34 @@ fn a_lease_renews_after_a_single_node_restart_but_reports_the_loss() {
 #[test]
 fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
     let cluster = Cluster::start(3, 4, true);
-    let (done, held, last) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let done = AtomicBool::new(false);
+    let held = AtomicBool::new(false);
+    let last = AtomicU64::new(0);
     let acquisitions = [const { AtomicU64::new(0) }; 6];
     std::thread::scope(|scope| {
         let _stop_guard = StopOnDrop(&done);
         for (number, acquisitions) in acquisitions.iter().enumerate() {
             let client = if number < 3 { cluster.client(number) } else { thin_client(&cluster) };
-            let (done, held, last) = (&done, &held, &last);
+            let done = &done;
+            let held = &held;
+            let last = &last;
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
-                    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+                    let lock = client
+                        .lock("name".into(), HOUR, None, LockOptions::default())
+                        .wait()
+                        .unwrap();
                     assert!(!held.swap(true, Ordering::SeqCst));
                     assert!(last.swap(lock.token(), Ordering::SeqCst) < lock.token());
                     client
-                        .put_with(
+                        .put(
                             "k".into(),
                             "".into(),
-                            Expiry::Never,
-                            Some(lock.fence()),
-                            long_timeout(),
+                            PutOptions {
+                                call: long_timeout(),
+                                fence: Some(lock.fence()),
+                                ..PutOptions::default()
+                            },
                         )
                         .wait()
                         .unwrap();
@@ -206,7 +219,7 @@ fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
             });
         }
         eventually("each client has locked ten times", || {
-            acquisitions.iter().all(|it| it.load(Ordering::Relaxed) >= 10)
+            acquisitions.iter().all(|count| count.load(Ordering::Relaxed) >= 10)
         });
     });
     cluster.close();
@@ -215,10 +228,12 @@ fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
 #[test]
 fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
     let cluster = Cluster::start(1, 8, false);
-    let (client, other) = (cluster.client(0), cluster.client(0));
-    let lock = other.lock("name".into(), SHORT, None).wait().unwrap();
+    let client = cluster.client(0);
+    let other = cluster.client(0);
+    let lock = other.lock("name".into(), SHORT, None, LockOptions::default()).wait().unwrap();
     other.close();
-    let next = client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
+    let next =
+        client.lock("name".into(), HOUR, Some(TIMEOUT), LockOptions::default()).wait().unwrap();
     assert!(lock.is_lost() && next.token() > lock.token());
     let mut runs = 0;
     let fenced = client.transact::<_, Error>(
@@ -226,12 +241,16 @@ fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
             runs += 1;
             tx.get("k".into()).wait()?;
             tx.fence(lock.fence())?;
-            tx.put("k".into(), "".into())
+            tx.put("k".into(), "".into(), Expiry::Never)
         },
         long_timeout(),
     );
     let options = CallOptions { if_absent: true, ..long_timeout() };
-    let put = client.put_with("k".into(), "".into(), Expiry::Never, Some(lock.fence()), options);
+    let put = client.put(
+        "k".into(),
+        "".into(),
+        PutOptions { call: options, fence: Some(lock.fence()), ..PutOptions::default() },
+    );
     for error in [fenced.unwrap_err(), put.wait().unwrap_err()] {
         assert_eq!(
             (error.kind(), error.revision(), error.failed_check()),
@@ -246,13 +265,13 @@ fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
 fn a_cancelled_waiter_does_not_keep_the_lock() {
     let cluster = Cluster::start(1, 1, false);
     let client = cluster.client(0);
-    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
-    let waiter = client.lock("name".into(), HOUR, None);
+    let lock = client.lock("name".into(), HOUR, None, LockOptions::default()).wait().unwrap();
+    let waiter = client.lock("name".into(), HOUR, None, LockOptions::default());
     eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
     waiter.cancel();
     assert_fails(waiter.wait(), Kind::Cancelled);
     lock.release().wait().unwrap();
-    drop(client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap());
+    drop(client.lock("name".into(), HOUR, Some(TIMEOUT), LockOptions::default()).wait().unwrap());
     cluster.close();
 }
 
@@ -260,52 +279,32 @@ fn a_cancelled_waiter_does_not_keep_the_lock() {
 fn a_lock_that_is_dropped_with_its_client_is_released() {
     let cluster = Cluster::start(1, 1, false);
     let name = || Bytes::from("name");
-    drop(thin_client(&cluster).lock(name(), HOUR, None).wait().unwrap());
-    drop(cluster.client(0).lock(name(), HOUR, Some(TIMEOUT)).wait().unwrap());
+    drop(thin_client(&cluster).lock(name(), HOUR, None, LockOptions::default()).wait().unwrap());
+    drop(
+        cluster.client(0).lock(name(), HOUR, Some(TIMEOUT), LockOptions::default()).wait().unwrap(),
+    );
     cluster.close();
-}
-
-#[test]
-fn coordination_is_refused_until_the_upgrade_is_finalized() {
-    let mut options = NodeOptions::default();
-    options.feature_level = Some(3);
-    let node = Node::start_with(options).wait().unwrap();
-    let client = node.client().unwrap();
-    put(&client, "k", "").unwrap();
-    let all = || {
-        [
-            put_with(&client, "k", Expiry::After(HOUR)).map(drop),
-            client.set_ttl("k".into(), None, long_timeout()).wait().map(drop),
-            client.ttl("k".into(), long_timeout()).wait().map(drop),
-            client.lease(HOUR, long_timeout()).wait().map(drop),
-            client.lock("name".into(), HOUR, None).wait().map(drop),
-            client.watch(WatchOptions::key("k")).wait().map(drop),
-        ]
-    };
-    for error in all().map(Result::unwrap_err) {
-        assert_error(&error, Kind::Unsupported, "level 4");
-    }
-    client.finalize_upgrade(long_timeout()).wait().unwrap();
-    all().into_iter().for_each(Result::unwrap);
-    node.close().unwrap();
 }
 
 #[test]
 fn concurrent_puts_keep_their_own_ttls_even_after_a_split() {
     let cluster = Cluster::start(1, 1, true);
-    let (client, keys) = (thin_client(&cluster), crate::splits::keys("k", 200));
+    let client = thin_client(&cluster);
+    let keys = crate::splits::keys("k", 200);
     let days = |index: usize| Duration::from_secs(86_400) * (index as u32 + 1);
     put_with(&client, "first", Expiry::After(HOUR)).unwrap();
     for splits in [&[][..], &[0]] {
         crate::splits::split(&thin_client(&cluster), splits);
         // Each key is put twice, and the higher revision must win with its own TTL.
         let puts = Vec::from_iter((0..2 * keys.len()).map(|nth| {
-            client.put_with(
+            client.put(
                 keys[nth / 2].clone(),
                 "v".into(),
-                Expiry::After(days(nth)),
-                None,
-                long_timeout(),
+                PutOptions {
+                    call: long_timeout(),
+                    expiry: Expiry::After(days(nth)),
+                    ..PutOptions::default()
+                },
             )
         }));
         let revisions = Vec::from_iter(puts.into_iter().map(|put| put.wait().unwrap()));

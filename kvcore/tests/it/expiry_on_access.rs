@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Check, Client, Consistency, Expiry, Prefer, ScanOptions,
-    TtlOptions,
+    BatchOptions, Bytes, CallOptions, Change, Changed, Check, Client, Consistency, Expiry, Prefer,
+    PutOptions, ScanOptions, TtlOptions, UpdateOptions,
 };
 
 use crate::cluster::{Cluster, HOUR, long_timeout, put, thin_client};
@@ -54,11 +54,19 @@ const OPERATIONS: &[(&str, KeyProbe)] = &[
     ("set_ttl", |client, key| client.set_ttl(key, Some(HOUR), long_timeout()).wait().unwrap()),
     ("increment", |client, key| client.increment(key, 1, long_timeout()).wait().unwrap() > 1),
     ("increment with ttl", |client, key| {
-        client.increment_with(key, 1, TtlOptions::ttl(HOUR), long_timeout()).wait().unwrap() > 1
+        client
+            .increment(key, 1, UpdateOptions { call: long_timeout(), ttl: TtlOptions::ttl(HOUR) })
+            .wait()
+            .unwrap()
+            > 1
     }),
     ("keep_ttl", |client, key| {
         client
-            .put_with(key.clone(), "2".into(), Expiry::Keep, None, long_timeout())
+            .put(
+                key.clone(),
+                "2".into(),
+                PutOptions { call: long_timeout(), expiry: Expiry::Keep, ..PutOptions::default() },
+            )
             .wait()
             .unwrap();
         client.ttl(key, long_timeout()).wait().unwrap().is_none_or(|ttl| ttl.remaining.is_some())
@@ -77,7 +85,11 @@ fn every_operation_treats_an_expired_key_as_absent() {
                 let key = Bytes::from(format!("{nth}/{name}/{ttl:?}"));
                 let expiry = Expiry::After(ttl);
                 client
-                    .put_with(key.clone(), "1".into(), expiry, None, long_timeout())
+                    .put(
+                        key.clone(),
+                        "1".into(),
+                        PutOptions { call: long_timeout(), expiry, ..PutOptions::default() },
+                    )
                     .wait()
                     .unwrap();
                 std::thread::sleep(2 * TTL);
@@ -96,8 +108,16 @@ fn a_limited_scan_skips_many_expired_keys_in_either_direction() {
     for reverse in [false, true] {
         let puts =
             (0..600).map(|n| Change::Put { key: format!("{n:04}").into(), value: "1".into() });
-        let written =
-            client.batch_with(puts.collect(), Expiry::After(TTL), false, long_timeout()).wait();
+        let written = client
+            .batch(
+                puts.collect(),
+                BatchOptions {
+                    call: long_timeout(),
+                    expiry: Expiry::After(TTL),
+                    ..BatchOptions::default()
+                },
+            )
+            .wait();
         assert!(written.unwrap().iter().all(Result::is_ok));
         std::thread::sleep(2 * TTL);
         let scan = client.scan(ScanOptions { reverse, limit: Some(1), ..ScanOptions::default() });

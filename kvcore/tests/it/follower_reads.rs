@@ -26,7 +26,8 @@ fn follower_reads_are_linearizable() {
     let thin = cluster.connect();
     let clients = [cluster.client(0), cluster.client(1), cluster.client(2), thin];
     for round in 0..200 {
-        let (writer, key) = (&clients[round % 4], format!("key {}", round % 16));
+        let writer = &clients[round % 4];
+        let key = format!("key {}", round % 16);
         let revision = put(writer, &key, &round.to_string()).unwrap();
         for reader in &clients {
             let entry =

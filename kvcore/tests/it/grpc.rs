@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use futures::{Stream, StreamExt, stream};
 use kvcore::api::{CallOptions, Client};
-use kvcore::types::{Kind, PartitionId, Token};
+use kvcore_types::{Kind, PartitionId, Token};
 use prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
@@ -288,8 +288,12 @@ fn a_retry_at_another_node_applies_once() {
             let late = json!({
                 "session": "78", "sequence": "2", "lowestUnanswered": "1", "notAfterMs": "1",
             });
-            let late = json!({"changes": changes, "attempt": late});
-            let expired = client.unary("Batch", late).await.unwrap();
+            let whole = json!({"changes": changes, "attempt": late});
+            let expired = client.unary("Batch", whole).await.unwrap_err();
+            assert_status(&expired, Code::FailedPrecondition, "SESSION_EXPIRED");
+            assert_eq!(error_info(&expired).1["maybe_applied"], "true");
+            let parts = json!({"changes": changes, "attempt": late, "byPartition": true});
+            let expired = client.unary("Batch", parts).await.unwrap();
             let problem = &expired["results"][0]["problem"];
             assert_eq!((&problem["code"], &problem["maybeApplied"]), (&json!(19), &json!(true)));
             assert_eq!(problem["retryable"], Value::Null, "JSON omits false");
@@ -447,10 +451,13 @@ fn responses_count_against_the_memory_quota() {
         let get = client.unary("Get", json!({"key": KEY})).await.unwrap();
         assert_eq!(get["entry"]["value"], value);
         let get_many = client.method("GetMany");
-        let both = json!({"keys": [KEY, KEY]});
-        let both = DynamicMessage::deserialize(get_many.input(), both).unwrap().encode_to_vec();
-        let both = stream::iter([both.into()]);
-        let mut both = client.open(&get_many, both, Some(Duration::from_secs(2))).await.unwrap();
+        let get_both = |by_partition: bool| {
+            let both = json!({"keys": [KEY, KEY], "byPartition": by_partition});
+            let both = DynamicMessage::deserialize(get_many.input(), both).unwrap().encode_to_vec();
+            stream::iter([Bytes::from(both)])
+        };
+        let timeout = Some(Duration::from_secs(2));
+        let mut both = client.open(&get_many, get_both(true), timeout).await.unwrap();
         let many = to_json(get_many.output(), both.next().await.unwrap().unwrap());
         for result in many["results"].as_array().unwrap() {
             assert_eq!(result["problem"]["code"], Kind::Overloaded.code());
@@ -462,6 +469,8 @@ fn responses_count_against_the_memory_quota() {
         assert_status(&refused, Code::ResourceExhausted, "OVERLOADED");
         let metrics = node.metrics().await.unwrap();
         assert!(metrics.contains("\ndistkv_requests_rejected_total 1\n"), "{metrics}");
+        let refused = client.open(&get_many, get_both(false), timeout).await.unwrap_err();
+        assert_status(&refused, Code::ResourceExhausted, "OVERLOADED");
         client.call("Scan", json!({})).await.unwrap();
     });
     node.close().unwrap();

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use kvcore::api::{
     self, Client, Expiry, Kind, RestoreOptions, ScanOptions, Transaction, WatchOptions,
 };
-use kvcore::rpc::message::kv_client::KvClient;
-use kvcore::rpc::message::{Attempt, BatchChange, BatchRequest, PutRequest};
+use kvcore_rpc::message::kv_client::KvClient;
+use kvcore_rpc::message::{Attempt, BatchChange, BatchRequest, PutRequest};
 use tempfile::tempdir;
 use tonic::transport::Channel;
 
@@ -68,7 +68,8 @@ fn a_client_that_lacks_the_rule_is_served_correctly() {
     let cluster = Cluster::start(3, 8, false);
     let [writer, reader, watcher, scanner] = [(); 4].map(|()| thin_client(&cluster));
     colocate(&cluster.client(1), "user/").unwrap();
-    let (all, watch) = (keys("user/7/", 40), open(&watcher, WatchOptions::key("user/7/0003")));
+    let all = keys("user/7/", 40);
+    let watch = open(&watcher, WatchOptions::key("user/7/0003"));
     fill(&writer, &all, "v");
     let found = reader.get_many(all, long_timeout()).wait().unwrap();
     assert!(found.into_iter().all(|entry| entry.unwrap().is_some()));
@@ -108,8 +109,8 @@ fn revisions_grow_and_earlier_watches_report_lost_history() {
 #[test]
 fn a_retry_after_the_declaration_is_not_applied_again() {
     let cluster = Cluster::start(1, 8, false);
-    let (client, address) =
-        (thin_client(&cluster), format!("http://{}", cluster.node(0).address()));
+    let client = thin_client(&cluster);
+    let address = format!("http://{}", cluster.node(0).address());
     let not_after_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 600_000;
     let attempt =
         |sequence| Some(Attempt { session: 7, sequence, lowest_unanswered: 1, not_after_ms });
@@ -121,7 +122,11 @@ fn a_retry_after_the_declaration_is_not_applied_again() {
                 .into_iter()
                 .map(|key| BatchChange { key, value: Some("v".into()) });
             let batch = kv
-                .batch(BatchRequest { changes: changes.collect(), attempt: attempt(first) })
+                .batch(BatchRequest {
+                    changes: changes.collect(),
+                    attempt: attempt(first),
+                    by_partition: false,
+                })
                 .await;
             let mut revisions = Vec::new();
             for (sequence, key) in (first + 1..).zip(keys("user/8/", 10)) {
@@ -151,8 +156,9 @@ fn groups_survive_splits_a_restart_backup_and_salvage() {
     let client = node.client().unwrap();
     colocate(&client, "user/").unwrap();
     groups.iter().for_each(|group| fill(&client, &keys(group, 5), "v"));
-    let watches =
-        Vec::from_iter(groups.iter().map(|it| open(&client, WatchOptions::prefix(it.clone()))));
+    let watches = Vec::from_iter(
+        groups.iter().map(|group| open(&client, WatchOptions::prefix(group.clone()))),
+    );
     split(&client, &[0, 2]);
     for (group, watch) in groups.iter().zip(watches) {
         let hour = Expiry::After(Duration::from_secs(3600));
@@ -171,7 +177,9 @@ fn groups_survive_splits_a_restart_backup_and_salvage() {
     for node in stored.into_iter().chain([running]) {
         let client = node.client().unwrap();
         assert_eq!(client.colocations(long_timeout()).wait().unwrap().len(), 1);
-        assert!(contents(&client) == before && groups.iter().all(|it| count(&client, it) == 6));
+        assert!(
+            contents(&client) == before && groups.iter().all(|group| count(&client, group) == 6)
+        );
         colocate(&client, "order/").unwrap();
         fill(&client, &keys("order/1/", 5), "v");
         assert!(get(&client, "user/3/0001").unwrap().is_some());

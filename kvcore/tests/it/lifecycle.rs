@@ -4,13 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use kvcore::api::{Client, ClientOptions, Node};
-use kvcore::types::Kind;
-use kvcore::types::config::NodeConfig;
+use kvcore_types::Kind;
+use kvcore_types::config::NodeConfig;
 
 use crate::cluster::{eventually, get, put, unused_address};
 
 fn config(dir: &Path, listen: &str) -> NodeConfig {
-    let (data_dir, listen) = (Some(dir.to_owned()), listen.to_owned());
+    let data_dir = Some(dir.to_owned());
+    let listen = listen.to_owned();
     let mut config = NodeConfig { data_dir, listen, ..NodeConfig::default() };
     config.founding.partitions = Some(4);
     config
@@ -74,7 +75,8 @@ fn open_and_close(dir: &Path, address: &str) {
 }
 
 fn cancel_during_join(dir: &Path) {
-    let (dir, address) = (dir.join("joining"), unused_address());
+    let dir = dir.join("joining");
+    let address = unused_address();
     for _ in 0..5 {
         let joining = NodeConfig { join: vec![unused_address()], ..config(&dir, &address) };
         let start = Node::start(joining);
@@ -90,9 +92,11 @@ fn cancel_during_join(dir: &Path) {
 }
 
 fn cancel_during_startup(dir: &Path) {
-    let (dir, address) = (dir.join("starting"), unused_address());
+    let dir = dir.join("starting");
+    let address = unused_address();
     start_with_retry(config(&dir, &address)).close().unwrap();
-    let (threads_before, files_before) = (threads(), files());
+    let threads_before = threads();
+    let files_before = files();
     for milliseconds in 0..40 {
         let start = Node::start(config(&dir, &address));
         let started = start.wait_for(Duration::from_millis(milliseconds * 2));

@@ -1,6 +1,6 @@
 //! Locks are released after cancellation and closing, and work with any limit on values.
 
-use kvcore::api::{Client, ClientOptions, Expiry, Kind, LockOptions};
+use kvcore::api::{Client, ClientOptions, Expiry, Kind, LockOptions, PutOptions};
 
 use crate::cluster::{
     Cluster, HOUR, TIMEOUT, assert_fails, count, eventually, get, long_timeout, metric, thin_client,
@@ -15,10 +15,19 @@ fn a_cancelled_release_or_revoke_completes() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin_client(&cluster);
     for _ in 0..20 {
-        let lock = client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
+        let lock =
+            client.lock("name".into(), HOUR, Some(TIMEOUT), LockOptions::default()).wait().unwrap();
         let lease = client.lease(HOUR, long_timeout()).wait().unwrap();
         client
-            .put_with("k".into(), "".into(), Expiry::Lease(lease.id()), None, long_timeout())
+            .put(
+                "k".into(),
+                "".into(),
+                PutOptions {
+                    call: long_timeout(),
+                    expiry: Expiry::Lease(lease.id()),
+                    ..PutOptions::default()
+                },
+            )
             .wait()
             .unwrap();
         lock.release().cancel();
@@ -32,8 +41,8 @@ fn a_cancelled_release_or_revoke_completes() {
 fn closing_a_client_does_not_leave_its_lock_with_its_own_waiter() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin_client(&cluster);
-    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
-    let _waiter = client.lock("name".into(), HOUR, None);
+    let lock = client.lock("name".into(), HOUR, None, LockOptions::default()).wait().unwrap();
+    let _waiter = client.lock("name".into(), HOUR, None, LockOptions::default());
     eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
     drop(lock);
     client.close();
@@ -45,7 +54,7 @@ fn closing_a_client_does_not_leave_its_lock_with_its_own_waiter() {
 fn closing_a_client_in_an_asynchronous_task_finishes_a_release() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin_client(&cluster);
-    drop(client.lock("name".into(), HOUR, None).wait().unwrap());
+    drop(client.lock("name".into(), HOUR, None, LockOptions::default()).wait().unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async { client.close() });
     wait_until_empty(&cluster.client(0));
@@ -58,7 +67,7 @@ fn a_holder_record_above_the_value_limit_is_left_out() {
     let mut options = ClientOptions::default();
     options.limits.value_bytes = 8;
     let client = Client::connect(&cluster.node(0).address(), options).wait().unwrap();
-    let _lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+    let _lock = client.lock("name".into(), HOUR, None, LockOptions::default()).wait().unwrap();
     assert!(get(&client, "_locks/name").unwrap().is_some());
     cluster.close();
 }
@@ -68,7 +77,7 @@ fn an_election_refuses_a_label() {
     let cluster = Cluster::start(1, 1, false);
     let mut options = LockOptions::default();
     options.label = Some("label".into());
-    let campaign = cluster.client(0).campaign_with("name".into(), "".into(), HOUR, None, options);
+    let campaign = cluster.client(0).campaign("name".into(), "".into(), HOUR, None, options);
     assert_fails(campaign.wait(), Kind::InvalidArgument);
     cluster.close();
 }

@@ -18,6 +18,8 @@ mod expiry_on_access;
 mod follower_reads;
 mod generated_clients;
 mod grpc;
+#[cfg(feature = "rocksdb")]
+mod inspect;
 mod key_groups;
 mod lifecycle;
 mod locks;

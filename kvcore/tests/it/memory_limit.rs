@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Client, Consistency, Kind};
-use kvcore::types::config::NodeConfig;
+use kvcore_types::config::NodeConfig;
 
 use crate::cluster::{Cluster, eventually};
 
@@ -29,7 +29,8 @@ fn put_burst(clients: &[Client], round: usize) -> (BTreeSet<Bytes>, bool) {
             (key(round, number), client.put(key(round, number), value.clone(), options()))
         })
         .collect();
-    let (mut put, mut refused) = (BTreeSet::new(), true);
+    let mut put = BTreeSet::new();
+    let mut refused = true;
     for (key, outcome) in puts {
         let kind = outcome.wait().err().map(|error| error.kind());
         refused &= kind == Some(Kind::Overloaded);

@@ -12,12 +12,14 @@ fn a_leader_change_is_counted_and_hides_no_lag() {
         leader = (leader + 1) % 3;
         metric(cluster.node(leader), "leaders") == 1
     });
-    let (successor, absent) = ((leader + 1) % 3, (leader + 2) % 3);
+    let successor = (leader + 1) % 3;
+    let absent = (leader + 2) % 3;
     let sum = |cluster: &Cluster, series| {
         metric(cluster.node(leader), series) + metric(cluster.node(successor), series)
     };
     cluster.stop(absent);
-    let (client, changes) = (cluster.client(leader), sum(&cluster, "leader_changes_total"));
+    let client = cluster.client(leader);
+    let changes = sum(&cluster, "leader_changes_total");
     // The new leader has had no response from the stopped node.
     eventually("a transfer", || {
         client.transfer(PartitionId(0), cluster.node(successor).id(), long_timeout()).wait().is_ok()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Change, Changed, Client, Kind, ScanOptions, limits};
 
-use crate::cluster::{Cluster, StopOnDrop, assert_fails, eventually};
+use crate::cluster::{Cluster, StopOnDrop, assert_fails, eventually, long_timeout, metric};
 
 fn options() -> CallOptions {
     CallOptions::default()
@@ -73,7 +73,8 @@ fn a_scan_returns_every_key_once_and_in_order() {
             found.reverse();
             assert!(found == with_prefix, "{prefix:?} backwards");
         }
-        let (start, end) = (Bytes::from_static(b"\x20"), Bytes::from_static(b"\xFF\xFF"));
+        let start = Bytes::from_static(b"\x20");
+        let end = Bytes::from_static(b"\xFF\xFF");
         let between = expected(&|key| start <= *key && *key < end);
         let range = ScanOptions { start: Some(start.clone()), end: Some(end.clone()), ..all() };
         assert!(scan(&client, range.clone()) == between, "a range");
@@ -107,7 +108,8 @@ fn pushed_back_pages_are_returned_again_in_order() {
             expected.reverse();
         }
         let page = || scan.next().wait().unwrap();
-        let (first, second) = (page(), page());
+        let first = page();
+        let second = page();
         assert!(!first.is_empty() && !second.is_empty());
         scan.give_back(first);
         scan.give_back(second);
@@ -279,6 +281,55 @@ fn multi_key_calls_return_one_result_per_key() {
 }
 
 #[test]
+fn keys_of_several_partitions_are_written_together_and_read_at_one_instant() {
+    let cluster = Cluster::start(1, 8, false);
+    let keys = Vec::from_iter((0..16).map(|number| Bytes::from(format!("key {number}"))));
+    let writer = cluster.client(0);
+    let reader = cluster.connect();
+    let stop = AtomicBool::new(false);
+    let rounds = AtomicU64::new(0);
+    std::thread::scope(|scope| {
+        let _stop_guard = StopOnDrop(&stop);
+        scope.spawn(|| {
+            while !stop.load(Ordering::Relaxed) {
+                let round = rounds.fetch_add(1, Ordering::Relaxed);
+                let changes = keys.iter().cloned().map(|key| match round % 3 {
+                    0 => Change::Delete { key },
+                    _ => Change::Put { key, value: round.to_string().into() },
+                });
+                writer.batch(changes.collect(), long_timeout()).wait().unwrap();
+            }
+        });
+        for reads in 0.. {
+            let found = reader.get_many(keys.clone(), long_timeout()).wait().unwrap();
+            let values = found.into_iter().map(|entry| entry.unwrap().map(|entry| entry.value));
+            assert_eq!(BTreeSet::from_iter(values).len(), 1);
+            if reads >= 50 && rounds.load(Ordering::Relaxed) >= 50 {
+                break;
+            }
+        }
+    });
+    cluster.close();
+}
+
+#[test]
+fn reading_absent_keys_of_several_partitions_logs_nothing() {
+    let cluster = Cluster::start(1, 8, false);
+    let client = cluster.connect();
+    let keys = Vec::from_iter((0..16).map(|number| Bytes::from(format!("key {number}"))));
+    client
+        .commit(Vec::new(), vec![Change::Delete { key: keys[0].clone() }], options())
+        .wait()
+        .unwrap();
+    let commits = || metric(cluster.node(0), "requests_total{operation=\"commit\"}");
+    let before = commits();
+    let found = client.get_many(keys, options()).wait().unwrap();
+    assert!(found.into_iter().all(|entry| entry.unwrap().is_none()));
+    assert_eq!(commits(), before);
+    cluster.close();
+}
+
+#[test]
 fn oversized_or_invalid_batches_change_nothing() {
     let cluster = Cluster::start(1, 4, false);
     let client = cluster.client(0);
@@ -318,8 +369,10 @@ fn a_scan_survives_node_restarts() {
         let done = thin.put_many(pairs.collect(), options()).wait().unwrap();
         done.into_iter().for_each(|revision| assert!(revision.unwrap() > 0));
     }
-    let (stop, scans) = (AtomicBool::new(false), AtomicU64::new(0));
-    let (stop, scans) = (&stop, &scans);
+    let stop = AtomicBool::new(false);
+    let scans = AtomicU64::new(0);
+    let stop = &stop;
+    let scans = &scans;
     std::thread::scope(|scope| {
         let stop_guard = StopOnDrop(stop);
         // Create and delete keys between the permanent ones.

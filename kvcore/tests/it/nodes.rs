@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Client, ClientOptions};
-use kvcore::types::Kind;
+use kvcore_types::Kind;
 
 use crate::cluster::{Cluster, StopOnDrop, assert_fails, delete, eventually, get, put, timeout_ms};
 
@@ -13,7 +13,8 @@ fn check_basic_operations(durable: bool) {
     let cluster = Cluster::start(3, 8, durable);
     for writer in 0..3 {
         for number in 0..16 {
-            let (key, value) = (format!("{writer} {number}"), format!("value {number}"));
+            let key = format!("{writer} {number}");
+            let value = format!("value {number}");
             assert_eq!(get(&cluster.client(writer), &key).unwrap(), None);
             assert!(put(&cluster.client(writer), &key, &value).unwrap() > 0);
             for reader in 0..3 {
@@ -42,10 +43,12 @@ fn acknowledged_writes_are_visible_at_other_nodes() {
     let cluster = Cluster::start(3, 8, false);
     std::thread::scope(|scope| {
         for thread in 0..12 {
-            let (writer, reader) = (cluster.client(thread % 3), cluster.client((thread + 1) % 3));
+            let writer = cluster.client(thread % 3);
+            let reader = cluster.client((thread + 1) % 3);
             scope.spawn(move || {
                 for round in 0..60 {
-                    let (key, value) = (format!("{thread} {}", round % 3), round.to_string());
+                    let key = format!("{thread} {}", round % 3);
+                    let value = round.to_string();
                     put(&writer, &key, &value).unwrap();
                     assert_eq!(get(&reader, &key).unwrap(), Some(value));
                 }
@@ -112,7 +115,8 @@ fn closing_a_node_under_load_fails_no_write() {
             .iter()
             .enumerate()
             .map(|(number, client)| {
-                let (done, completed) = (&done, &rounds[number]);
+                let done = &done;
+                let completed = &rounds[number];
                 scope.spawn(move || {
                     let mut last = 0_u64;
                     while !done.load(Ordering::Relaxed) {
@@ -152,7 +156,8 @@ fn closing_a_node_under_load_fails_no_write() {
 fn closed_handles_return_closed() {
     let cluster = Cluster::start(1, 4, false);
     let node = cluster.node(0).clone();
-    let (first, second) = (cluster.client(0), cluster.client(0));
+    let first = cluster.client(0);
+    let second = cluster.client(0);
     let thin = Client::connect(&node.address(), ClientOptions::default()).wait().unwrap();
     put(&thin, "key", "value").unwrap();
     first.close();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvcore::rpc::message::DESCRIPTORS;
+use kvcore_rpc::message::DESCRIPTORS;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
@@ -14,7 +14,7 @@ const PUBLIC: [&str; 4] = [
     "distkv/v1/coordination.proto",
     "distkv/v1/queues.proto",
 ];
-const BASELINE: &str = include_str!("../../proto/promised.txt");
+const BASELINE: &str = include_str!("../../../proto/promised.txt");
 
 /// One line per schema element that affects the wire format or generated code.
 fn lines(files: FileDescriptorSet) -> BTreeSet<String> {
@@ -48,7 +48,8 @@ fn add_message(lines: &mut BTreeSet<String>, message: &MessageDescriptor) {
             Kind::Enum(descriptor) => descriptor.full_name().to_owned(),
             kind => format!("{kind:?}").to_lowercase(),
         };
-        let (name, number) = (field.full_name(), field.number());
+        let name = field.full_name();
+        let number = field.number();
         lines.insert(format!("{name} = {number} {}{kind}", label(&field)));
     }
     message.child_messages().for_each(|child| add_message(lines, &child));
@@ -83,7 +84,8 @@ fn baseline() -> BTreeSet<String> {
 
 #[test]
 fn the_schema_is_backward_compatible() {
-    let (current, baseline) = (lines(files()), baseline());
+    let current = lines(files());
+    let baseline = baseline();
     let broken: Vec<_> = baseline.difference(&current).collect();
     assert!(broken.is_empty(), "changed or removed from the public schema: {broken:#?}");
     let new: Vec<_> = current.difference(&baseline).map(String::as_str).collect();
@@ -108,7 +110,8 @@ fn breaking_changes_are_detected() {
         let put = message(file, "PutRequest");
         put.oneof_decl.clear();
         for field in &mut put.field {
-            (field.proto3_optional, field.oneof_index) = (None, None);
+            field.proto3_optional = None;
+            field.oneof_index = None;
         }
     });
     assert_eq!(presence, ["distkv.v1.PutRequest.if_revision = 3 optional uint64"]);

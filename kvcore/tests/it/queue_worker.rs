@@ -15,7 +15,8 @@ use crate::tls_cluster::TlsCluster;
 
 fn start(client: &Client, queues: &[Bytes], change: fn(&mut WorkerOptions)) -> Worker {
     let mut options = WorkerOptions::default();
-    (options.ttl, options.stop_timeout) = (HOUR, HOUR);
+    options.ttl = HOUR;
+    options.stop_timeout = HOUR;
     change(&mut options);
     client.worker(queues, options).unwrap()
 }
@@ -37,7 +38,10 @@ fn a_worker_claims_only_for_free_slots_and_stopping_uses_no_attempt() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
     let ids = fill(&client, MAIL, 6);
-    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (5, 1));
+    let worker = start(&client, &[MAIL], |options| {
+        options.concurrency = 5;
+        options.max_attempts = 1;
+    });
     let jobs = [(); 4].map(|()| next(&worker));
     assert_eq!(jobs.each_ref().map(Job::id), ids[..4]);
     assert_eq!(counts(&client), [1, 0, 5, 0]);
@@ -60,8 +64,9 @@ fn a_handler_that_exceeds_its_time_limit_fails_and_keeps_its_slot() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
     fill(&client, MAIL, 2);
-    let worker = start(&client, &[MAIL], |it| {
-        (it.time_limit, it.max_attempts) = (Duration::from_millis(200), 1)
+    let worker = start(&client, &[MAIL], |options| {
+        options.time_limit = Duration::from_millis(200);
+        options.max_attempts = 1;
     });
     let job = next(&worker);
     assert!(wait(&worker.interrupted(&job)) && job.is_lost());
@@ -77,8 +82,10 @@ fn a_hung_job_is_retried_once_and_done_when_its_handler_returns() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
     fill(&client, MAIL, 1);
-    let worker = start(&client, &[MAIL], |it| {
-        (it.time_limit, it.backoff, it.concurrency) = (Duration::from_millis(100), NOW, 4)
+    let worker = start(&client, &[MAIL], |options| {
+        options.time_limit = Duration::from_millis(100);
+        options.backoff = NOW;
+        options.concurrency = 4;
     });
     let [first, second] = [(); 2].map(|()| next(&worker));
     assert_eq!((second.id(), second.attempts()), (first.id(), 2));
@@ -95,9 +102,11 @@ fn a_hung_job_does_not_take_the_last_slot() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
     fill(&client, MAIL, 1);
-    let worker = start(&client, &[MAIL], |it| {
-        (it.time_limit, it.backoff) = (Duration::from_millis(100), NOW);
-        (it.concurrency, it.max_attempts) = (2, 3);
+    let worker = start(&client, &[MAIL], |options| {
+        options.time_limit = Duration::from_millis(100);
+        options.backoff = NOW;
+        options.concurrency = 2;
+        options.max_attempts = 3;
     });
     let _hung = next(&worker);
     eventually("it is dead", || counts(&client) == [0, 0, 0, 1]);
@@ -110,8 +119,9 @@ fn a_hung_job_does_not_take_the_last_slot() {
 fn a_late_handler_that_has_seen_its_job_lost_has_failed() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
-    let worker = start(&client, &[MAIL], |it| {
-        (it.time_limit, it.max_attempts) = (Duration::from_millis(200), 1)
+    let worker = start(&client, &[MAIL], |options| {
+        options.time_limit = Duration::from_millis(200);
+        options.max_attempts = 1;
     });
     let notices: [fn(&Job); 2] =
         [|job| wait(&job.lost()), |job| eventually("it is lost", || job.is_lost())];
@@ -128,13 +138,18 @@ fn a_late_handler_that_has_seen_its_job_lost_has_failed() {
 #[test]
 fn expired_claims_get_the_backoff_without_using_an_attempt() {
     let cluster = Cluster::start(1, 4, false);
-    let (client, crashing) = (thin_client(&cluster), thin_client(&cluster));
+    let client = thin_client(&cluster);
+    let crashing = thin_client(&cluster);
     fill(&client, MAIL, 3);
     let mut options = ClaimOptions::default();
-    (options.ttl, options.manual_renewal) = (Duration::from_secs(1), true);
+    options.ttl = Duration::from_secs(1);
+    options.manual_renewal = true;
     let _held = [(); 3].map(|()| wait(&crashing.claim(MAIL, options)).unwrap());
     eventually("they have expired", || counts(&client) == [3, 0, 0, 0]);
-    let _worker = start(&client, &[MAIL], |it| (it.backoff, it.max_attempts) = (HOUR, 2));
+    let _worker = start(&client, &[MAIL], |options| {
+        options.backoff = HOUR;
+        options.max_attempts = 2;
+    });
     eventually("they wait", || counts(&client) == [0, 3, 0, 0]);
     cluster.close();
 }
@@ -142,7 +157,8 @@ fn expired_claims_get_the_backoff_without_using_an_attempt() {
 #[test]
 fn busy_queues_take_turns_and_an_idle_one_holds_no_slot() {
     let cluster = Cluster::start(1, 4, false);
-    let (client, queues) = (thin_client(&cluster), [MAIL, "sms".into(), "idle".into()]);
+    let client = thin_client(&cluster);
+    let queues = [MAIL, "sms".into(), "idle".into()];
     queues[..2].iter().for_each(|queue| drop(fill(&client, queue.clone(), 5)));
     let worker = start(&client, &queues, |_| {});
     let run = || {
@@ -163,10 +179,12 @@ fn outcomes_are_stored_after_an_outage() {
     let client = thin_client(&cluster);
     fill(&client, MAIL, 3);
     let with_default_timeout = wait(&Client::connect(&cluster.endpoints(), Default::default()));
-    let worker =
-        start(&with_default_timeout, &[MAIL], |it| (it.concurrency, it.backoff) = (3, HOUR));
+    let worker = start(&with_default_timeout, &[MAIL], |options| {
+        options.concurrency = 3;
+        options.backoff = HOUR;
+    });
     let [done, failed, retried] = [(); 3].map(|()| next(&worker));
-    let short = start(&client, &["short".into()], |it| it.ttl = Duration::from_secs(3));
+    let short = start(&client, &["short".into()], |options| options.ttl = Duration::from_secs(3));
     fill(&client, "short".into(), 1);
     let lost = next(&short);
     cluster.stop(0);
@@ -190,8 +208,10 @@ fn a_batch_of_values_may_exceed_a_message() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin_client(&cluster);
     let values = [1, 2, 3].map(|byte| Bytes::from(vec![byte; limits::VALUE_BYTES]));
-    values.iter().for_each(|it| drop(wait(&client.enqueue(MAIL, it.clone(), NOW, long_timeout()))));
-    let worker = start(&client, &[MAIL], |it| it.concurrency = 3);
+    values
+        .iter()
+        .for_each(|value| drop(wait(&client.enqueue(MAIL, value.clone(), NOW, long_timeout()))));
+    let worker = start(&client, &[MAIL], |options| options.concurrency = 3);
     assert!([(); 3].map(|()| next(&worker)).iter().map(Job::value).eq(&values));
     cluster.close();
 }
@@ -201,7 +221,10 @@ fn more_than_a_page_of_dead_jobs_is_requeued() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin_client(&cluster);
     fill(&client, MAIL, 1100);
-    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (300, 1));
+    let worker = start(&client, &[MAIL], |options| {
+        options.concurrency = 300;
+        options.max_attempts = 1;
+    });
     (0..1100).for_each(|_| worker.finish(&next(&worker), Failed("refused".into())));
     worker.stop();
     wait(&worker.stopped());
@@ -228,9 +251,13 @@ fn a_missing_permission_stops_the_worker() {
 #[test]
 fn closing_its_client_stores_outcomes_and_releases_the_rest() {
     let cluster = Cluster::start(1, 1, false);
-    let (client, other) = (thin_client(&cluster), thin_client(&cluster));
+    let client = thin_client(&cluster);
+    let other = thin_client(&cluster);
     fill(&client, MAIL, 2);
-    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.max_attempts) = (2, 1));
+    let worker = start(&client, &[MAIL], |options| {
+        options.concurrency = 2;
+        options.max_attempts = 1;
+    });
     let [done, _running] = [(); 2].map(|()| next(&worker));
     worker.stop();
     worker.finish(&done, Done);

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kvcore::api::{
-    self, Bytes, ClaimOptions, Client, Job, Kind, Permission, RestoreOptions, Transaction,
+    self, Bytes, ClaimOptions, Client, Expiry, Job, Kind, Permission, RestoreOptions, Transaction,
 };
-use kvcore::types::Token;
+use kvcore_types::Token;
 use tempfile::tempdir;
 
 use crate::backups::{backup_options, contents, restore_options, start};
@@ -26,7 +26,10 @@ pub fn enqueue(client: &Client, delay: Duration) -> String {
 
 fn options(wait: Duration) -> ClaimOptions {
     let mut options = ClaimOptions::default();
-    (options.wait, options.ttl, options.max_attempts) = (Some(wait), HOUR, 2);
+    options.wait = Some(wait);
+    options.ttl = HOUR;
+    options.max_attempts = 2;
+    options.backoff = NOW;
     options
 }
 
@@ -44,7 +47,8 @@ pub fn counts(client: &Client) -> [u64; 4] {
 fn a_queue_matches_a_model() {
     let cluster = Cluster::start(1, 4, false);
     let client = thin_client(&cluster);
-    let (mut ready, mut dead) = (VecDeque::new(), VecDeque::new());
+    let mut ready = VecDeque::new();
+    let mut dead = VecDeque::new();
     for step in 0..400u32 {
         let random = Token::of(&step.to_le_bytes()).0 as usize;
         match random % 10 {
@@ -97,8 +101,9 @@ fn a_consumer_that_lost_its_claim_writes_nothing() {
     let client = thin_client(&cluster);
     let id = enqueue(&client, Duration::from_millis(50));
     let mut unrenewed = options(TIMEOUT);
-    (unrenewed.ttl, unrenewed.manual_renewal, unrenewed.max_attempts) =
-        (Duration::from_secs(1), true, 100);
+    unrenewed.ttl = Duration::from_secs(1);
+    unrenewed.manual_renewal = true;
+    unrenewed.max_attempts = 100;
     let first = client.claim(MAIL, unrenewed).wait().unwrap().unwrap();
     let second = claim(&client, TIMEOUT).unwrap();
     assert_eq!((second.id(), second.attempts(), first.is_lost()), (id, first.attempts() + 1, true));
@@ -133,7 +138,8 @@ fn a_dropped_job_is_retried_and_one_without_its_value_is_skipped() {
 #[test]
 fn existing_keys_under_the_queue_prefix_are_not_jobs() {
     let cluster = Cluster::start(1, 4, false);
-    let (client, key) = (thin_client(&cluster), format!("_queues/mail/state/{:032}", 1));
+    let client = thin_client(&cluster);
+    let key = format!("_queues/mail/state/{:032}", 1);
     put(&client, &key, "1").unwrap();
     let error = client.enqueue(MAIL, "v".into(), NOW, long_timeout()).wait().unwrap_err();
     assert!(error.message().contains("has keys already"), "{error}");
@@ -169,7 +175,8 @@ fn jobs_survive_splits_a_restart_and_restores() {
     let client = node.client().unwrap();
     enqueue(&client, HOUR);
     let ids = [(); 10].map(|()| enqueue(&client, NOW));
-    let (first, _held) = (claim(&client, NOW).unwrap(), claim(&client, NOW));
+    let first = claim(&client, NOW).unwrap();
+    let _held = claim(&client, NOW);
     split(&client, &[0, 1, 2]);
     first.ack().wait().unwrap();
     client.backup(path("backup"), backup_options()).wait().unwrap();
@@ -193,10 +200,11 @@ fn jobs_survive_splits_a_restart_and_restores() {
 #[test]
 fn one_producers_jobs_keep_their_order_across_partitions() {
     let cluster = Cluster::start(3, 4, true);
-    let (client, mut ids) = (thin_client(&cluster), Vec::new());
+    let client = thin_client(&cluster);
+    let mut ids = Vec::new();
     for order in 0..30 {
         let outbox = |tx: &Transaction| {
-            tx.put(format!("Order/{order}").into(), "".into())?;
+            tx.put(format!("Order/{order}").into(), "".into(), Expiry::Never)?;
             tx.enqueue(MAIL, "".into(), NOW)
         };
         ids.push(client.transact(outbox, long_timeout()).unwrap());
@@ -244,12 +252,14 @@ fn all_queues_are_listed_and_a_limited_number_have_metrics() {
     client.claim(names[150].clone(), once).wait().unwrap().unwrap().retry(NOW).wait().unwrap();
     names.sort();
     assert_eq!(
-        Vec::from_iter(client.queues(long_timeout()).wait().unwrap().into_iter().map(|it| it.name)),
+        Vec::from_iter(
+            client.queues(long_timeout()).wait().unwrap().into_iter().map(|queue| queue.name)
+        ),
         names
     );
     let series =
         ["queues_omitted", "queue_jobs_ready", r#"queue_jobs{queue="q1\\n\\xff",state="dead"}"#];
-    assert_eq!(series.map(|it| metric(cluster.node(0), it)), [51, 749, 1]);
+    assert_eq!(series.map(|name| metric(cluster.node(0), name)), [51, 749, 1]);
     assert_eq!(
         cluster.node(0).metrics().wait().unwrap().matches("wait_seconds{queue=").count(),
         100
@@ -278,7 +288,7 @@ fn one_queue_is_restored_with_its_order_delays_and_errors() {
     });
     assert_eq!((restored, counts(&target)), ([0, 2005, 0], [1000, 1, 0, 1]));
     let [before, after] =
-        [&source, &target].map(|it| it.dead_jobs(MAIL, 9, long_timeout()).wait().unwrap());
+        [&source, &target].map(|client| client.dead_jobs(MAIL, 9, long_timeout()).wait().unwrap());
     assert_eq!((&after, after[0].error.as_str()), (&before, "last"));
     let jobs = [(); 40].map(|()| claim(&target, NOW).unwrap());
     assert_eq!(jobs.map(|job| job.id()), ids[..40]);

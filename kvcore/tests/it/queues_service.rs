@@ -2,10 +2,10 @@
 
 use std::time::UNIX_EPOCH;
 
-use kvcore::rpc::message::cluster_client::ClusterClient;
-use kvcore::rpc::message::kv_client::KvClient;
-use kvcore::rpc::message::queues_client::QueuesClient;
-use kvcore::rpc::message::{
+use kvcore_rpc::message::cluster_client::ClusterClient;
+use kvcore_rpc::message::kv_client::KvClient;
+use kvcore_rpc::message::queues_client::QueuesClient;
+use kvcore_rpc::message::{
     AckRequest, Attempt, ClaimRequest, ClaimResponse, Colocation, CommitCheck, CommitJobsRequest,
     CountRequest, DeadJob, EnqueueOnceRequest, EnqueueRequest, ExpiringChange,
     GetQueueStatsRequest, JobClaim, JobRequest, KeyCheck, ListColocationsRequest,
@@ -121,7 +121,9 @@ fn an_expired_claim_is_refused_and_the_last_retry_makes_the_job_dead() {
             .unwrap();
         let list = ListDeadJobsRequest { queue: "mail".into(), limit: 0 };
         let dead = client.list_dead_jobs(list).await.unwrap().into_inner().jobs;
-        let (value, error, died_at_ms) = ("v".into(), "refused".into(), dead[0].died_at_ms.max(1));
+        let value = "v".into();
+        let error = "refused".into();
+        let died_at_ms = dead[0].died_at_ms.max(1);
         assert_eq!(dead, [DeadJob { id: id.clone(), value, attempts: 2, error, died_at_ms }]);
         let job = JobRequest { queue: "mail".into(), id };
         for found in [true, false] {
@@ -174,6 +176,21 @@ fn writes_acknowledgements_and_new_jobs_commit_together_and_once() {
 }
 
 #[test]
+fn a_retry_without_a_delay_backs_off() {
+    let cluster = Cluster::start(1, 1, false);
+    block_on(async {
+        let mut client = Queues::new(channel(&cluster, 0).await);
+        enqueue(&mut client, None).await;
+        let first = claim(&mut client, 0).await.claim.unwrap();
+        // After this attempt the backoff lasts for minutes.
+        let claim = Some(JobClaim { attempts: 10, ..first });
+        client.retry(RetryRequest { claim, ..Default::default() }).await.unwrap();
+        assert_eq!(counts(&mut client).await, [0, 1, 0, 0]);
+    });
+    cluster.close();
+}
+
+#[test]
 fn a_deduplicated_job_is_listed_and_requeued() {
     let cluster = Cluster::start(1, 4, false);
     block_on(async {
@@ -182,7 +199,7 @@ fn a_deduplicated_job_is_listed_and_requeued() {
         for _ in 0..2 {
             let once = EnqueueOnceRequest { job: job.clone(), key: "k".into(), window_ms: 0 };
             let id = client.enqueue_once(once).await.unwrap().into_inner().id;
-            let claim = claim(&mut client, 0).await.claim;
+            let claim = claim(&mut client, u64::MAX).await.claim;
             assert_eq!(claim.as_ref().unwrap().id, id);
             client.retry(RetryRequest { claim, ..Default::default() }).await.unwrap();
         }

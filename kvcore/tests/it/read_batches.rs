@@ -30,7 +30,8 @@ fn a_transaction_is_never_missed_once_it_was_acknowledged_or_seen() {
     let reader = cluster.connect();
     let writer = cluster.client(0);
     write_all(&writer, 0);
-    let (done, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
+    let done = AtomicBool::new(false);
+    let acknowledged = AtomicU64::new(0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let _stop_guard = StopOnDrop(&done);

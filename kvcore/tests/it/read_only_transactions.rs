@@ -1,7 +1,8 @@
 //! Read-only transactions, which commit their checks through the log only if a leader cannot validate them.
 
-use kvcore::api::{Change, Client, Kind, Node, NodeConfig, ScanOptions, Transaction};
+use kvcore::api::{Change, Client, Expiry, Kind, ScanOptions, Transaction};
 
+use crate::backups::start;
 use crate::cluster::{assert_fails, long_timeout, metric, put};
 
 fn read(client: &Client) -> Transaction {
@@ -21,7 +22,7 @@ fn create_and_delete(client: &Client, key: &'static str, times: usize) {
 
 #[test]
 fn only_a_deletion_that_may_concern_the_reads_causes_a_commit() {
-    let node = Node::start(NodeConfig::default()).wait().unwrap();
+    let node = start(None, Some(8)).unwrap();
     let commits = || metric(&node, "requests_total{operation=\"commit\"}");
     let thin = Client::connect(&node.address(), Default::default()).wait().unwrap();
     for client in [node.client().unwrap(), thin] {
@@ -33,7 +34,8 @@ fn only_a_deletion_that_may_concern_the_reads_causes_a_commit() {
             ("other", 1000, 1),
             ("other", 0, 0),
         ] {
-            let (transaction, before) = (read(&client), commits());
+            let transaction = read(&client);
+            let before = commits();
             create_and_delete(&client, key, times);
             assert!(transaction.finish(true).wait().unwrap().is_none());
             assert_eq!(commits() - before, logged, "{key}, {times} times");
@@ -44,7 +46,7 @@ fn only_a_deletion_that_may_concern_the_reads_causes_a_commit() {
 
 #[test]
 fn a_changed_or_added_key_is_a_conflict() {
-    let node = Node::start(NodeConfig::default()).wait().unwrap();
+    let node = start(None, Some(8)).unwrap();
     let client = node.client().unwrap();
     put(&client, "user/1", "1").unwrap();
     for key in ["user/1", "user/2", "absent"] {
@@ -57,18 +59,15 @@ fn a_changed_or_added_key_is_a_conflict() {
 }
 
 #[test]
-fn a_conflict_is_an_error_of_try_commit() {
-    let node = Node::start(NodeConfig::default()).wait().unwrap();
+fn a_conflict_is_an_error_of_commit() {
+    let node = start(None, Some(8)).unwrap();
     let client = node.client().unwrap();
     put(&client, "user/1", "1").unwrap();
-    let [reading, writing, released] = [(); 3].map(|()| read(&client));
-    writing.put("absent".into(), "1".into()).unwrap();
+    let [reading, writing] = [(); 2].map(|()| read(&client));
+    writing.put("absent".into(), "1".into(), Expiry::Never).unwrap();
     put(&client, "user/1", "2").unwrap();
     for transaction in [reading, writing] {
-        assert_fails(transaction.try_commit().wait(), Kind::Conflict);
+        assert_fails(transaction.commit().wait(), Kind::Conflict);
     }
-    #[expect(deprecated, reason = "the compiler must warn that this can hide a conflict")]
-    let retry = released.commit().wait().unwrap();
-    retry.unwrap().try_commit().wait().unwrap();
     read(&client).try_commit().wait().unwrap();
 }

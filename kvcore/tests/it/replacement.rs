@@ -1,9 +1,9 @@
 //! Thin clients whose nodes, or whose whole cluster, are replaced.
 
-use kvcore::api::{Kind, Node, NodeConfig, WatchOptions};
+use kvcore::api::{Kind, NodeConfig, WatchOptions};
 
 use crate::cluster::{
-    Cluster, TIMEOUT, assert_fails, eventually, get, long_timeout, put, thin_client,
+    Cluster, TIMEOUT, assert_fails, eventually, get, long_timeout, put, start_member, thin_client,
 };
 use crate::watches::open;
 
@@ -29,7 +29,7 @@ fn an_idle_client_follows_the_replacement_of_all_nodes() {
     let client = thin_client(&cluster);
     put(&client, "key", "value").unwrap();
     let join = vec![cluster.node(0).address()];
-    let added = Node::start(NodeConfig { join, ..NodeConfig::default() }).wait().unwrap();
+    let added = start_member(NodeConfig { join, ..NodeConfig::default() });
     let admin = added.client().unwrap();
     for old in 0..2 {
         eventually("the leave is accepted", || {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::rpc::message::{AskVote, Position, Vote, reply, request};
-use kvcore::rpc::{Identity, Pool};
-use kvcore::types::{Clock, Entropy, Environment, Kind, Limits, NodeId};
+use kvcore_rpc::message::{AskVote, Position, Vote, reply, request};
+use kvcore_rpc::{Identity, Pool};
+use kvcore_types::{Clock, Entropy, Environment, Kind, Limits, NodeId};
 
 use crate::cluster::{Cluster, put};
 

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use kvcore::api::{self, Bytes, Client, Kind, Node, NodeOptions, Result};
+use kvcore::api::{self, Bytes, Client, Kind, Node, NodeConfig, Result};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, dumpable_behavior, geteuid, getrlimit, setrlimit,
 };
@@ -71,18 +71,20 @@ fn tree(path: &Path) -> Vec<(PathBuf, u32)> {
 
 #[track_caller]
 fn assert_owned(path: &Path, user: u32) {
-    let (own, others): (Vec<_>, Vec<_>) = tree(path).into_iter().partition(|it| it.1 == user);
+    let (own, others): (Vec<_>, Vec<_>) = tree(path).into_iter().partition(|file| file.1 == user);
     assert!(others.is_empty() && !own.is_empty(), "{others:?}");
 }
 
 fn count(dir: &Path, extension: &str) -> usize {
-    tree(dir).iter().filter(|it| it.0.extension().is_some_and(|it| it == extension)).count()
+    tree(dir)
+        .iter()
+        .filter(|file| file.0.extension().is_some_and(|found| found == extension))
+        .count()
 }
 
-fn options(dir: &Path) -> NodeOptions {
-    let mut options = NodeOptions::default();
-    options.data_dir = Some(dir.into());
-    options.same_user_only = true;
+fn options(dir: &Path) -> NodeConfig {
+    let mut options =
+        NodeConfig { data_dir: Some(dir.into()), same_user_only: true, ..NodeConfig::default() };
     options.founding.partitions = Some(1);
     options
 }
@@ -181,7 +183,7 @@ fn a_request_to_drain_does_not_follow_a_link() {
 #[test]
 fn links_made_during_a_run_do_not_redirect_new_tables() {
     let Some(machine) = Machine::new() else { return };
-    let node = Node::start_with(options(&machine.home)).wait().unwrap();
+    let node = Node::start(options(&machine.home)).wait().unwrap();
     for table in (1..200).map(|number| machine.home.join(format!("state/{number:06}.sst"))) {
         if !table.exists() {
             link(&machine.private.join("table"), &table);
@@ -198,7 +200,8 @@ fn links_made_during_a_run_do_not_redirect_new_tables() {
 #[test]
 fn a_users_link_in_the_path_may_only_lead_to_that_users_directory() {
     let Some(machine) = Machine::new() else { return };
-    let (path, by_root) = (machine.home.join("data"), machine.top.path().join("data"));
+    let path = machine.home.join("data");
+    let by_root = machine.top.path().join("data");
     symlink(&path, &by_root).unwrap();
     let foreign = directory_of(SERVICE + 1, machine.top.path().join("foreign"));
     for target in [&machine.private, &foreign] {
@@ -221,7 +224,7 @@ fn stores_of_three_users_are_open_at_once() {
     let Some(machine) = Machine::new() else { return };
     let other = directory_of(SERVICE + 1, machine.top.path().join("other"));
     let stores = [(&machine.home, SERVICE), (&machine.private, 0), (&other, SERVICE + 1)];
-    let nodes = stores.map(|it| Node::start_with(options(&it.0.join("new/data"))).wait().unwrap());
+    let nodes = stores.map(|store| Node::start(options(&store.0.join("new/data"))).wait().unwrap());
     for _ in 0..2 {
         nodes.iter().for_each(compact);
     }
@@ -239,7 +242,7 @@ fn a_run_that_ends_abruptly_leaves_its_files_and_backups_to_the_service() {
         let mut options = options(&home.join("data"));
         options.backup.dir = Some(home.join("backups"));
         options.backup.interval = Duration::from_millis(100);
-        let node = Node::start_with(options).wait().unwrap();
+        let node = Node::start(options).wait().unwrap();
         compact(&node);
         eventually("two backups", || count(&home, "backup") >= 2);
         exit_without_close();
@@ -276,7 +279,7 @@ fn the_owner_need_not_be_able_to_search_the_parents() {
     assert_eq!([visit(&store).unwrap(), visit(&store).unwrap()], [1, 2]);
     let mut options = options(&store);
     options.backup.dir = Some(volume.join("backups"));
-    let node = Node::start_with(options).wait().unwrap();
+    let node = Node::start(options).wait().unwrap();
     compact(&node);
     eventually("a backup", || count(&volume, "backup") > 0);
     assert_owned(&volume, SERVICE);
@@ -285,13 +288,15 @@ fn the_owner_need_not_be_able_to_search_the_parents() {
 #[test]
 fn callbacks_and_the_files_that_the_host_names_have_roots_permissions() {
     let Some(machine) = Machine::new() else { return };
-    let (ca, file) = (TestCa::new(), machine.private.join("backup"));
+    let ca = TestCa::new();
+    let file = machine.private.join("backup");
     let mut with_tls = ca.node_options();
     chmod(with_tls.tls.dir.as_ref().unwrap(), 0o700);
     with_tls.data_dir = Some(machine.home.join("data"));
     with_tls.backup.dir = Some(machine.private.join("scheduled"));
-    let node = Node::start_with(with_tls).wait().unwrap();
-    let (client, (record, users)) = (node.client().unwrap(), mpsc::channel());
+    let node = Node::start(with_tls).wait().unwrap();
+    let client = node.client().unwrap();
+    let (record, users) = mpsc::channel();
     let record = Arc::new(move || record.send(geteuid().as_raw()).unwrap());
     let only_root = || assert_eq!(users.try_iter().max(), Some(0));
     let progress = || {
@@ -307,8 +312,10 @@ fn callbacks_and_the_files_that_the_host_names_have_roots_permissions() {
     client.update("key".into(), change, long_timeout()).wait().unwrap();
     only_root();
 
-    let (mut backup, mut restore) = (backup_options(), restore_options());
-    (backup.progress, restore.progress) = (progress(), progress());
+    let mut backup = backup_options();
+    let mut restore = restore_options();
+    backup.progress = progress();
+    restore.progress = progress();
     client.backup(file.clone(), backup).wait().unwrap();
     only_root();
     client.restore_prefix(file.clone(), "k".into(), Default::default()).wait().unwrap();
@@ -323,7 +330,7 @@ fn callbacks_and_the_files_that_the_host_names_have_roots_permissions() {
 #[test]
 fn the_same_user_is_still_root() {
     let Some(machine) = Machine::new() else { return };
-    let node = Node::start_with(options(&machine.home)).wait().unwrap();
+    let node = Node::start(options(&machine.home)).wait().unwrap();
     let client = Client::connect(&node.address(), Default::default()).wait().unwrap();
     put(&client, "key", "value").unwrap();
     node.close().unwrap();
@@ -339,11 +346,13 @@ fn the_host_can_give_up_root_while_the_store_is_open() {
     if let Some(home) = directory_from_parent() {
         // SAFETY: The pointer is valid for one group.
         assert_eq!(unsafe { libc::setgroups(1, &7) }, 0);
-        let node = Node::start_with(options(&home)).wait().unwrap();
+        let node = Node::start(options(&home)).wait().unwrap();
         let status = |task: fs::DirEntry| fs::read_to_string(task.path().join("status")).ok();
         eventually("threads without root's groups", || {
             let mut tasks = fs::read_dir("/proc/self/task").unwrap().flatten().filter_map(status);
-            tasks.any(|it| it.contains("Uid:\t0\t61000\t0\t61000") && !it.contains("Groups:\t7"))
+            tasks.any(|status| {
+                status.contains("Uid:\t0\t61000\t0\t61000") && !status.contains("Groups:\t7")
+            })
         });
         // SAFETY: The list is empty, and the other calls take no pointers.
         let results = unsafe {
@@ -368,7 +377,7 @@ fn root_never_keeps_its_permissions_for_want_of_a_descriptor() {
             let lowest = fs::File::open("/").unwrap().as_raw_fd();
             let current = Some(u64::try_from(lowest).unwrap() + free);
             setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
-            let started = Node::start_with(options(&home.join("data"))).wait();
+            let started = Node::start(options(&home.join("data"))).wait();
             setrlimit(Resource::Nofile, limit).unwrap();
             assert_owned(&home, SERVICE);
             started.ok()
@@ -384,7 +393,8 @@ fn root_never_keeps_its_permissions_for_want_of_a_descriptor() {
 fn a_link_that_the_owner_cannot_follow_is_no_corruption() {
     let Some(machine) = Machine::new() else { return };
     visit(&machine.home).unwrap();
-    let (state, moved) = (machine.home.join("state"), machine.private.join("state"));
+    let state = machine.home.join("state");
+    let moved = machine.private.join("state");
     fs::rename(&state, &moved).unwrap();
     link(&moved, &state);
     let error = visit(&machine.home).unwrap_err();

@@ -5,16 +5,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvcore::api::{
-    self, Bytes, CallOptions, Change, Client, Expiry, Kind, Newcomer, Node, NodeOptions,
-    PartitionId, Rescale, RestoreOptions, Retune, ScalingStatus, ScanOptions, WatchOptions,
+    self, BatchOptions, Bytes, CallOptions, Change, Client, Expiry, Kind, LockOptions, Newcomer,
+    PartitionId, PutOptions, Rescale, RestoreOptions, Retune, ScalingStatus, ScanOptions,
+    WatchOptions,
 };
-use kvcore::types::Token;
+use kvcore_types::Token;
 use tempfile::tempdir;
 
 use crate::backups::{backup_options, contents, restore_options, start};
 use crate::cluster::{
-    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_error, assert_fails, count, eventually, get,
-    long_timeout, metric, put, put_with, thin_client, write_atomically,
+    Cluster, HOUR, StopOnDrop, TIMEOUT, assert_fails, count, eventually, long_timeout, metric, put,
+    put_with, thin_client, write_atomically,
 };
 use crate::watches::{next, open};
 
@@ -24,7 +25,7 @@ fn scaling(client: &Client) -> ScalingStatus {
 
 /// The current partitions, which are the leaves of the tree of splits.
 fn leaves(client: &Client) -> Vec<u16> {
-    scaling(client).partitions.iter().map(|it| it.partition).collect()
+    scaling(client).partitions.iter().map(|placed| placed.partition).collect()
 }
 
 pub fn split(client: &Client, partitions: &[u16]) {
@@ -59,7 +60,8 @@ pub fn fill(client: &Client, keys: &[Bytes], value: impl Into<Bytes>) {
 #[test]
 fn values_and_revisions_survive_splits_and_a_restart() {
     let mut cluster = Cluster::start(3, 1, true);
-    let (client, early) = (thin_client(&cluster), thin_client(&cluster));
+    let client = thin_client(&cluster);
+    let early = thin_client(&cluster);
     fill(&client, &keys("k", 200), "v");
     let large = vec![7; api::limits::VALUE_BYTES];
     client.put("large".into(), large.into(), long_timeout()).wait().unwrap();
@@ -86,7 +88,8 @@ fn values_and_revisions_survive_splits_and_a_restart() {
 #[test]
 fn a_running_scan_returns_each_key_once() {
     let cluster = Cluster::start(1, 2, false);
-    let (client, keys) = (thin_client(&cluster), keys("k", 3000));
+    let client = thin_client(&cluster);
+    let keys = keys("k", 3000);
     keys.chunks(200).for_each(|chunk| fill(&client, chunk, vec![1; 4096]));
     for (reverse, partitions) in [(false, [0, 2]), (true, [1, 3])] {
         let options = ScanOptions { reverse, timeout: Some(TIMEOUT), ..ScanOptions::default() };
@@ -109,7 +112,8 @@ fn a_running_scan_returns_each_key_once() {
 #[test]
 fn watches_and_their_cursors_continue_across_splits() {
     let cluster = Cluster::start(3, 1, false);
-    let (client, keys) = (thin_client(&cluster), keys("n", 16));
+    let client = thin_client(&cluster);
+    let keys = keys("n", 16);
     let all = open(&client, WatchOptions::prefix("n"));
     let one = open(&client, WatchOptions::key(keys[5].clone()));
     let mut cursors = vec![all.cursor()];
@@ -128,7 +132,8 @@ fn watches_and_their_cursors_continue_across_splits() {
         let mut options = WatchOptions::prefix("n");
         options.cursor = Some(cursor);
         let fresh = thin_client(&cluster);
-        let (watch, mut counts) = (open(&fresh, options), BTreeMap::new());
+        let watch = open(&fresh, options);
+        let mut counts = BTreeMap::new();
         for event in (0..(3 - rounds) * keys.len()).map(|_| next(&watch)) {
             let count = counts.entry(event.key).or_insert(rounds);
             *count += 1;
@@ -148,7 +153,9 @@ fn ttls_leases_and_locks_survive_splits() {
             put_with(&client, key, expiry).unwrap();
         }
     }
-    let locks = keys("lock", 8).into_iter().map(|name| client.lock(name, HOUR, None));
+    let locks = keys("lock", 8)
+        .into_iter()
+        .map(|name| client.lock(name, HOUR, None, LockOptions::default()));
     let locks = Vec::from_iter(locks.map(|lock| lock.wait().unwrap()));
     split(&cluster.client(0), &[0, 1, 2]);
 
@@ -160,18 +167,25 @@ fn ttls_leases_and_locks_survive_splits() {
     eventually("the lease's keys are deleted", || count(&client, "leased") == 0);
     for (name, lock) in keys("lock", 8).into_iter().zip(locks) {
         let fenced = || {
-            client.put_with(
+            client.put(
                 "guarded".into(),
                 "v".into(),
-                Expiry::Never,
-                Some(lock.fence()),
-                long_timeout(),
+                PutOptions {
+                    call: long_timeout(),
+                    fence: Some(lock.fence()),
+                    ..PutOptions::default()
+                },
             )
         };
-        assert!(client.try_lock(name.clone(), HOUR).wait().unwrap().is_none());
+        assert!(
+            client.try_lock(name.clone(), HOUR, LockOptions::default()).wait().unwrap().is_none()
+        );
         fenced().wait().unwrap();
         assert!(lock.release().wait().unwrap());
-        assert!(client.lock(name, HOUR, None).wait().unwrap().token() > lock.token());
+        assert!(
+            client.lock(name, HOUR, None, LockOptions::default()).wait().unwrap().token()
+                > lock.token()
+        );
         fenced().wait().unwrap_err();
     }
     for key in keys("ttl", 16) {
@@ -184,12 +198,15 @@ fn ttls_leases_and_locks_survive_splits() {
 #[test]
 fn a_batch_stays_atomic_while_its_partition_splits() {
     let cluster = Cluster::start(3, 1, false);
-    let (client, keys, done) = (thin_client(&cluster), keys("k", 12), AtomicBool::new(false));
+    let client = thin_client(&cluster);
+    let keys = keys("k", 12);
+    let done = AtomicBool::new(false);
     fill(&client, &keys, "0");
     std::thread::scope(|scope| {
         let _stop_guard = StopOnDrop(&done);
         let rounds = || (1..).take_while(|_| !done.load(Ordering::Relaxed));
-        let (cluster, keys) = (&cluster, &keys);
+        let cluster = &cluster;
+        let keys = &keys;
         scope.spawn(move || {
             let writer = thin_client(cluster);
             rounds().for_each(|round: u64| fill(&writer, keys, round.to_string()));
@@ -211,7 +228,8 @@ fn a_batch_stays_atomic_while_its_partition_splits() {
 #[test]
 fn large_values_of_many_leaves_are_read_together() {
     let cluster = Cluster::start(1, 1, false);
-    let (client, keys) = (thin_client(&cluster), keys("k", 14));
+    let client = thin_client(&cluster);
+    let keys = keys("k", 14);
     split(&client, &[0, 1, 2]);
     let value = |key: &Bytes| Bytes::from(key.repeat(200_000));
     keys.chunks(1).for_each(|key| fill(&client, key, value(&key[0])));
@@ -225,13 +243,20 @@ fn large_values_of_many_leaves_are_read_together() {
 #[test]
 fn a_batch_by_partition_is_sent_to_each_leaf() {
     let cluster = Cluster::start(1, 1, false);
-    let (client, keys) = (thin_client(&cluster), keys("k", 32));
+    let client = thin_client(&cluster);
+    let keys = keys("k", 32);
     split(&client, &[0, 1]);
     let requests = || metric(cluster.node(0), "requests_total{operation=\"batch\"}");
     // The reply updates the client's routes.
     fill(&client, &keys, "w");
     assert_eq!(requests(), 1);
-    let results = client.batch_by_partition(puts(&keys, "v"), long_timeout()).wait().unwrap();
+    let results = client
+        .batch(
+            puts(&keys, "v"),
+            BatchOptions { call: long_timeout(), by_partition: true, ..BatchOptions::default() },
+        )
+        .wait()
+        .unwrap();
     assert!(results.iter().all(Result::is_ok));
     let found = client.get_many_by_partition(keys.clone(), long_timeout()).wait().unwrap();
     assert!(found.into_iter().all(|entry| entry.unwrap().unwrap().value == "v"));
@@ -276,24 +301,32 @@ fn the_replication_factor_goes_down_and_up() {
     fill(&client, &keys("k", 100), "v");
     let before = contents(&client);
     for factor in [1, 4] {
-        let settings = rescale(&client, |it| it.replication_factor = Some(factor)).unwrap();
+        let settings = rescale(&client, |change| change.replication_factor = Some(factor)).unwrap();
         assert_eq!(settings.replication_factor, factor);
         eventually("each partition has that many replicas", || {
-            let placed =
-                scaling(&client).partitions.iter().all(|it| it.nodes.len() == usize::from(factor));
+            let placed = scaling(&client)
+                .partitions
+                .iter()
+                .all(|placed| placed.nodes.len() == usize::from(factor));
             placed && client.ring().wait().unwrap().moves.is_empty()
         });
         assert!(contents(&client) == before);
     }
-    let error = rescale(&client, |it| it.replication_factor = Some(0)).unwrap_err();
+    let error = rescale(&client, |change| change.replication_factor = Some(0)).unwrap_err();
     assert!(error.message().contains("replication_factor"), "{error}");
     cluster.stop(0);
     eventually("all nodes report node 0 as down", || {
         (1..4).all(|node| {
-            cluster.client(node).members().wait().unwrap().iter().any(|it| it.state == "down")
+            cluster
+                .client(node)
+                .members()
+                .wait()
+                .unwrap()
+                .iter()
+                .any(|member| member.state == "down")
         })
     });
-    let error = rescale(&client, |it| it.replication_factor = Some(1)).unwrap_err();
+    let error = rescale(&client, |change| change.replication_factor = Some(1)).unwrap_err();
     assert!(error.message().contains("while a node is down"), "{error}");
     cluster.restart(0);
     assert_eq!(cluster.node(0).status().wait().unwrap().replication_factor, 4);
@@ -310,7 +343,7 @@ fn a_plan_previews_splits_and_a_pause_defers_them() {
     let newcomer = Newcomer::default();
     let plan =
         client.plan_scaling(vec![newcomer], Vec::new(), change, long_timeout()).wait().unwrap();
-    assert_eq!(Vec::from_iter(plan.splits.iter().map(|it| it.partition)), [0, 1, 2]);
+    assert_eq!(Vec::from_iter(plan.splits.iter().map(|split| split.partition)), [0, 1, 2]);
 
     let pause =
         |paused| client.tune(Retune { paused: Some(paused), ..Retune::default() }, long_timeout());
@@ -321,38 +354,13 @@ fn a_plan_previews_splits_and_a_pause_defers_them() {
     pause(false).wait().unwrap();
     eventually("the only node has two partitions", || leaves(&client) == [1, 2]);
 
-    rescale(&client, |it| it.split_size = Some(1 << 20)).unwrap();
+    rescale(&client, |change| change.split_size = Some(1 << 20)).unwrap();
     let in_first_half = |key: &Bytes| Token::of(key).partition(2).0 == 0;
     let keys = Vec::from_iter(keys("k", 200).into_iter().filter(in_first_half).take(24));
     keys.chunks(1).for_each(|key| fill(&client, key, vec![1; 56 << 10]));
     eventually("the large one splits", || leaves(&client) == [3, 4, 2]);
     assert_fails(client.split(PartitionId(900), long_timeout()).wait(), Kind::NotFound);
     cluster.close();
-}
-
-#[test]
-fn splits_wait_for_the_upgrade_to_be_finalized() {
-    let mut options = NodeOptions::default();
-    options.feature_level = Some(5);
-    let dir = tempdir().unwrap();
-    options.data_dir = Some(dir.path().into());
-    let node = Node::start_with(options.clone()).wait().unwrap();
-    let client = node.client().unwrap();
-    put(&client, "key", "value").unwrap();
-    let error = client.split(PartitionId(0), long_timeout()).wait().unwrap_err();
-    assert_error(&error, Kind::Unsupported, "finalize");
-    node.close().unwrap();
-
-    options.feature_level = None;
-    let node = Node::start_with(options.clone()).wait().unwrap();
-    let client = node.client().unwrap();
-    eventually("it is finalized", || client.finalize_upgrade(long_timeout()).wait().is_ok());
-    assert!(!scaling(&client).settings.auto_split);
-    split(&client, &[0]);
-    node.close().unwrap();
-    let node = Node::start_with(options).wait().unwrap();
-    assert_eq!(leaves(&node.client().unwrap()).len(), 9);
-    assert_eq!(get(&node.client().unwrap(), "key").unwrap().unwrap(), "value");
 }
 
 #[test]

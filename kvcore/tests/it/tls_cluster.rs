@@ -8,11 +8,10 @@ use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use kvcore::api::{
-    AccessChange, Client, ClientOptions, Credentials, Kind, Node, NodeOptions, Permission,
-    TlsConfig,
+    AccessChange, Client, ClientOptions, Kind, Node, NodeConfig, Permission, TlsConfig,
 };
-use kvcore::rpc::message::peer_client::PeerClient;
-use kvcore::rpc::message::{self, Frame, Hello, Packet, frame, reply};
+use kvcore_rpc::message::peer_client::PeerClient;
+use kvcore_rpc::message::{self, Frame, Hello, Packet, frame, reply};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use tempfile::TempDir;
@@ -48,13 +47,15 @@ impl TestCa {
 
     /// The CA of a new secret, derived as `docs/wire.md` specifies and with none of the library's code.
     pub fn of_secret() -> TestCa {
-        let (secret, mut seed) = (kvcore::api::new_secret().unwrap(), [0; 32]);
+        let secret = kvcore::api::new_secret().unwrap();
+        let mut seed = [0; 32];
         let extracted = Salt::new(HKDF_SHA256, b"distkv secret 1").extract(secret.as_bytes());
         extracted.expand(&[b"Ed25519 CA key"], HKDF_SHA256).unwrap().fill(&mut seed).unwrap();
         let header = [0x30, 46, 2, 1, 0, 0x30, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
         let key = KeyPair::try_from([&header[..], &seed].concat()).unwrap();
         let id = u64::from_be_bytes(*key.public_key_raw().first_chunk().unwrap());
-        let (mut params, dir) = (CertificateParams::default(), tempfile::tempdir().unwrap());
+        let mut params = CertificateParams::default();
+        let dir = tempfile::tempdir().unwrap();
         params.distinguished_name.push(DnType::CommonName, format!("distkv secret CA {id:016x}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let file = dir.path().join("secret");
@@ -79,8 +80,8 @@ impl TestCa {
         let until =
             std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().saturating_add_signed(valid_seconds);
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(until);
-        let (key, dir) =
-            (KeyPair::generate().unwrap(), tempfile::tempdir_in(&self.dir).unwrap().keep());
+        let key = KeyPair::generate().unwrap();
+        let dir = tempfile::tempdir_in(&self.dir).unwrap().keep();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         for (file, pem) in [
             ("ca.crt", self.issuer.pem()),
@@ -99,8 +100,8 @@ impl TestCa {
         Arc::new(config.with_cert_resolver(identity(&self.issue(name, 3600)))).into()
     }
 
-    pub fn node_options(&self) -> NodeOptions {
-        let mut options = NodeOptions::default();
+    pub fn node_options(&self) -> NodeConfig {
+        let mut options = NodeConfig::default();
         match &self.secret_file {
             None => options.tls = TlsConfig::in_dir(self.issue("node", 3600)),
             file => options.tls.secret_file = file.clone(),
@@ -149,8 +150,9 @@ impl TlsCluster {
         let mut nodes = Vec::<Node>::new();
         for _ in 0..count {
             let mut options = ca.node_options();
+            options.in_memory = true;
             options.join = nodes.iter().map(Node::address).collect();
-            nodes.push(Node::start_with(options).wait().unwrap());
+            nodes.push(Node::start(options).wait().unwrap());
         }
         TlsCluster { nodes, ca }
     }
@@ -178,14 +180,9 @@ impl TlsCluster {
     }
 
     pub async fn client(&self, address: &str, user: &str) -> kvcore::api::Result<Client> {
-        let mut credentials = Credentials::default();
-        credentials.tls = TlsConfig::in_dir(self.ca.issue(user, 3600));
-        Client::connect_with(
-            address,
-            ClientOptions { connect_timeout: TIMEOUT, ..ClientOptions::default() },
-            credentials,
-        )
-        .await
+        let tls = TlsConfig::in_dir(self.ca.issue(user, 3600));
+        let options = ClientOptions { tls, connect_timeout: TIMEOUT, ..ClientOptions::default() };
+        Client::connect(address, options).await
     }
 
     /// A new connection, made on first use.

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kvcore::api::{Bytes, Client, ClientOptions, Node, NodeConfig, Transaction};
+use kvcore::api::{Bytes, Client, ClientOptions, Expiry, Founding, Node, NodeConfig, Transaction};
 use rustix::process::{Signal, getpid, kill_process};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -66,6 +66,7 @@ fn serve(settings: &str) {
         data_dir: settings.next().map(Into::into),
         listen: settings.next().unwrap(),
         join: settings.collect(),
+        founding: Founding { partitions: Some(8), ..Founding::default() },
         ..NodeConfig::default()
     });
     let node = node.wait().unwrap();
@@ -160,7 +161,7 @@ fn transfer(client: &Client, transfers: &TransferLog) {
     let body = |tx: &Transaction| {
         add(tx, from.clone(), -1)?;
         add(tx, to.clone(), 1)?;
-        tx.put(format!("transfer/{id}").into(), Bytes::new())
+        tx.put(format!("transfer/{id}").into(), Bytes::new(), Expiry::Never)
     };
     transfers.lock().unwrap()[id] = match client.transact(body, long_timeout()) {
         Ok(()) => Some(true),
@@ -184,7 +185,7 @@ fn audit(client: &Client, transfers: &TransferLog) {
     }
     let stored = client.transact(|tx| tx.scan(prefix("account/")).wait(), long_timeout()).unwrap();
     let stored: BTreeMap<_, _> =
-        stored.into_iter().map(|(key, it)| (key, number(Some(it)))).collect();
+        stored.into_iter().map(|(key, value)| (key, number(Some(value)))).collect();
     assert!(!stored.is_empty());
     assert_eq!(stored, balances);
 }
@@ -195,7 +196,8 @@ fn a_kill_at_any_step_keeps_the_total_and_leaves_no_lock() {
     if let Ok(settings) = std::env::var(NODE) {
         return serve(&settings);
     }
-    let (directory, mut nodes) = (tempfile::tempdir().unwrap(), Vec::<Process>::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut nodes = Vec::<Process>::new();
     for n in 0..3 {
         let join = nodes.first().map_or("", |first| &first.address);
         nodes.push(Process::spawn(&directory.path().join(n.to_string()), "127.0.0.1:0", join));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Check, Error, Kind, Node, NodeOptions, Result,
+    Bytes, CallOptions, Change, Changed, Check, Error, Expiry, Kind, Node, NodeConfig, Result,
     ScanOptions, Transaction, limits,
 };
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ pub fn number(value: Option<Bytes>) -> i64 {
 
 pub fn add(tx: &Transaction, key: Bytes, amount: i64) -> Result<()> {
     let balance = number(tx.get(key.clone()).wait()?);
-    tx.put(key, (balance + amount).to_string().into())
+    tx.put(key, (balance + amount).to_string().into(), Expiry::Never)
 }
 
 pub fn prefix(prefix: &'static str) -> ScanOptions {
@@ -70,9 +70,15 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
     let cluster = Cluster::start(3, 8, true);
     let by_key = |tx: &Transaction| (0..10).map(|n| tx.get(account(n)).wait().map(number)).sum();
     let by_scan = |tx: &Transaction| {
-        Ok(tx.scan(prefix("account/")).wait()?.into_iter().map(|(_, it)| number(Some(it))).sum())
+        Ok(tx
+            .scan(prefix("account/"))
+            .wait()?
+            .into_iter()
+            .map(|(_, value)| number(Some(value)))
+            .sum())
     };
-    let (done, rounds) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; 21]);
+    let done = AtomicBool::new(false);
+    let rounds = [const { AtomicU64::new(0) }; 21];
     std::thread::scope(|scope| {
         let _stop_guard = StopOnDrop(&done);
         for (worker, rounds) in rounds.iter().enumerate() {
@@ -81,7 +87,8 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
                     let from = worker + 7 * rounds.load(Ordering::Relaxed) as usize;
-                    let (from, to) = (account(from % 10), account((from + 1 + worker % 9) % 10));
+                    let to = account((from + 1 + worker % 9) % 10);
+                    let from = account(from % 10);
                     let total: Result<i64> = match worker {
                         0..16 => client.transact(
                             |tx| {
@@ -133,12 +140,14 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
 
 #[test]
 fn a_reader_makes_progress_among_non_transactional_writers() {
-    let node = single_node(8, None);
-    let (client, done) = (node.client().unwrap(), AtomicBool::new(false));
+    let node = single_node(8);
+    let client = node.client().unwrap();
+    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _stop_guard = StopOnDrop(&done);
         for n in 0..10 {
-            let (client, done) = (&client, &done);
+            let client = &client;
+            let done = &done;
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
                     client.increment(account(n), 1, long_timeout()).wait().unwrap();
@@ -201,7 +210,7 @@ fn transactions_at_the_limits_commit_and_larger_ones_apply_nothing() {
         client.transact(
             |tx| {
                 // Ignoring a refused write must not commit the others.
-                (0..count).for_each(|n| drop(tx.put(account(n), "1".into())));
+                (0..count).for_each(|n| drop(tx.put(account(n), "1".into(), Expiry::Never)));
                 Ok::<_, Error>(())
             },
             long_timeout(),
@@ -228,16 +237,15 @@ fn transactions_at_the_limits_commit_and_larger_ones_apply_nothing() {
     cluster.close();
 }
 
-fn single_node(partitions: u16, feature_level: Option<u8>) -> Node {
-    let mut options = NodeOptions::default();
-    options.config.founding.partitions = Some(partitions);
-    options.feature_level = feature_level;
-    Node::start_with(options).wait().unwrap()
+fn single_node(partitions: u16) -> Node {
+    let mut options = NodeConfig::default();
+    options.founding.partitions = Some(partitions);
+    Node::start(options).wait().unwrap()
 }
 
 #[test]
 fn count_and_delete_prefix_cover_many_pages() {
-    let node = single_node(1, None);
+    let node = single_node(1);
     let client = node.client().unwrap();
     for first in [0, 9000, 18_000] {
         let pairs = (first..first + 9000).map(|n| (account(n), Bytes::new())).collect();
@@ -254,39 +262,48 @@ fn count_and_delete_prefix_cover_many_pages() {
 }
 
 #[test]
-fn transactions_work_as_soon_as_the_upgrade_is_finalized() {
-    let node = single_node(8, Some(2));
-    let client = node.client().unwrap();
-    let commit = || write_atomically(&client, (0..9).map(|n| set(account(n), "")).collect());
-    let error = commit().unwrap_err();
-    assert!(error.kind() == Kind::Unsupported && error.to_string().contains("finalize"), "{error}");
-    assert_eq!(count(&client, ""), 0);
-    client.finalize_upgrade(long_timeout()).wait().unwrap();
-    assert_eq!(commit().unwrap().len(), 9);
-    node.close().unwrap();
-}
-
-#[test]
 fn a_timed_out_transaction_reports_that_nothing_was_applied() {
-    let node = single_node(8, None);
+    let node = single_node(8);
     let client = node.client().unwrap();
     let short = timeout_ms(500);
     let conflicting = |tx: &Transaction| {
         add(tx, "a".into(), 1)?;
-        tx.put("b".into(), "1".into())?;
+        tx.put("b".into(), "1".into(), Expiry::Never)?;
         put(&client, "a", "0").map(drop)
     };
     let error = client.transact(conflicting, short).unwrap_err();
     assert!(!error.kind().maybe_applied(), "{error}");
     let none = CallOptions { timeout: Some(Duration::ZERO), ..CallOptions::default() };
-    let error = client.transact(|tx| tx.put("b".into(), "1".into()), none).unwrap_err();
+    let error =
+        client.transact(|tx| tx.put("b".into(), "1".into(), Expiry::Never), none).unwrap_err();
     assert_eq!((error.kind(), get(&client, "b").unwrap()), (Kind::Unavailable, None));
     node.close().unwrap();
 }
 
 #[test]
+fn no_commit_follows_a_conflict_shortly_before_the_timeout() {
+    let node = single_node(1);
+    let client = node.client().unwrap();
+    let late = Instant::now() + Duration::from_millis(2300);
+    let mut runs = 0;
+    let function = |tx: &Transaction| {
+        add(tx, "a".into(), 1)?;
+        runs += 1;
+        if runs == 1 {
+            return put(&client, "a", "0").map(drop);
+        }
+        // The second attempt has no conflict, but ends within the last third of the timeout.
+        std::thread::sleep(late.saturating_duration_since(Instant::now()));
+        Ok(())
+    };
+    assert_fails(client.transact(function, timeout_ms(3000)), Kind::Conflict);
+    assert_eq!(get(&client, "a").unwrap(), Some("0".into()));
+    node.close().unwrap();
+}
+
+#[test]
 fn a_limited_scan_conflicts_only_within_the_scanned_range() {
-    let node = single_node(8, None);
+    let node = single_node(8);
     let client = node.client().unwrap();
     for (reverse, added, attempts) in
         [(false, "k1", 2), (false, "k5", 1), (true, "k9", 2), (true, "k5", 1)]
@@ -307,7 +324,7 @@ fn a_limited_scan_conflicts_only_within_the_scanned_range() {
 
 #[test]
 fn transaction_reads_match_a_model() {
-    let node = single_node(4, None);
+    let node = single_node(4);
     let client = node.client().unwrap();
     let model = std::cell::RefCell::new(BTreeMap::<Bytes, Bytes>::new());
     let key = || "[a-d]{1,2}".prop_map(Bytes::from);
@@ -315,23 +332,27 @@ fn transaction_reads_match_a_model() {
     let config = Config { cases: 100, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let run = TestRunner::new_with_rng(config, rng).run(&steps, |steps| {
-        let (tx, mut model) = (client.begin_transaction(long_timeout())?, model.borrow_mut());
+        let tx = client.begin_transaction(long_timeout())?;
+        let mut model = model.borrow_mut();
         for (kind, key, other, limit, reverse) in steps {
             match kind {
                 0 | 1 => tx
-                    .put(key.clone(), other.clone())
+                    .put(key.clone(), other.clone(), Expiry::Never)
                     .map(|()| model.insert(key, other))
                     .map(drop)?,
                 2 => tx.delete(key.clone()).map(|()| model.remove(&key)).map(drop)?,
                 3 => assert_eq!(tx.get(key.clone()).wait()?.as_ref(), model.get(&key)),
                 _ => {
-                    let inside =
-                        model.clone().into_iter().filter(|(it, _)| *it >= key && *it < other);
+                    let inside = model
+                        .clone()
+                        .into_iter()
+                        .filter(|(stored, _)| *stored >= key && *stored < other);
                     let mut expected: Vec<_> =
                         if reverse { inside.rev().collect() } else { inside.collect() };
                     let limit = Some(limit).filter(|limit| *limit < 5);
                     expected.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
-                    let (start, end) = (Some(key), Some(other));
+                    let start = Some(key);
+                    let end = Some(other);
                     let options =
                         ScanOptions { start, end, limit, reverse, ..ScanOptions::default() };
                     assert_eq!(tx.scan(options).wait()?, expected);
@@ -349,11 +370,12 @@ fn transaction_reads_match_a_model() {
 #[test]
 fn closing_a_store_completes_its_transactions() {
     let directory = tempfile::tempdir().unwrap();
-    let mut options = NodeOptions::default();
-    options.config.data_dir = Some(directory.path().into());
+    let mut options =
+        NodeConfig { data_dir: Some(directory.path().into()), ..NodeConfig::default() };
+    options.founding.partitions = Some(8);
     // Closing waits only briefly, which a busy machine may exceed.
     eventually("a closed store holds all keys of its last commit", || {
-        let node = Node::start_with(options.clone()).wait().unwrap();
+        let node = Node::start(options.clone()).wait().unwrap();
         let client = node.client().unwrap();
         client.delete_prefix(Bytes::new(), true, long_timeout()).wait().unwrap();
         write_atomically(&client, (0..40).map(|n| set(account(n), "")).collect()).unwrap();

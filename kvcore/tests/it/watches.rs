@@ -29,21 +29,24 @@ fn resumed(mut options: WatchOptions, cursor: String) -> WatchOptions {
 
 fn listing(prefix: &'static str) -> WatchOptions {
     let mut options = WatchOptions::prefix(prefix);
-    (options.initial, options.mark_synced) = (true, true);
+    options.initial = true;
+    options.mark_synced = true;
     options
 }
 
 /// A node in memory with one partition, whose journal keeps 8 MiB.
 fn small_journal() -> Node {
     let mut config = NodeConfig::default();
-    (config.founding.partitions, config.storage.memory_limit) = (Some(1), 64 << 20);
+    config.founding.partitions = Some(1);
+    config.storage.memory_limit = 64 << 20;
     Node::start(config).wait().unwrap()
 }
 
 #[test]
 fn every_change_arrives_once_and_in_order_while_nodes_restart() {
     let mut cluster = Cluster::start(3, 4, true);
-    let (client, done) = (thin_client(&cluster), AtomicBool::new(false));
+    let client = thin_client(&cluster);
+    let done = AtomicBool::new(false);
     let watch = open(&client, WatchOptions::prefix("n/"));
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
@@ -84,7 +87,8 @@ fn a_listing_that_is_resumed_at_every_event_misses_and_repeats_nothing() {
     let key = |number: u32| format!("k/{:02}", number % 30);
     let mut expected: BTreeMap<_, _> =
         (0..30).map(|n| (key(n), put(&client, &key(n), "").unwrap())).collect();
-    let (mut watch, mut seen) = (open(&client, listing("k/")), BTreeMap::new());
+    let mut watch = open(&client, listing("k/"));
+    let mut seen = BTreeMap::new();
     for round in 0.. {
         // Keys both behind and ahead of the listing change meanwhile.
         if round < 15 {
@@ -106,9 +110,10 @@ fn a_listing_that_is_resumed_at_every_event_misses_and_repeats_nothing() {
 fn a_stalled_watcher_blocks_no_others_and_reports_lost_history() {
     let node = small_journal();
     let client = node.client().unwrap();
-    let (slow, fast) =
-        (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::key("k")));
-    let (first, value) = (slow.cursor(), Bytes::from(vec![0; 256 << 10]));
+    let slow = open(&client, WatchOptions::key("k"));
+    let fast = open(&client, WatchOptions::key("k"));
+    let first = slow.cursor();
+    let value = Bytes::from(vec![0; 256 << 10]);
     for _ in 0..64 {
         let revision = client.put("k".into(), value.clone(), long_timeout()).wait().unwrap();
         assert_eq!(next(&fast).revision, revision);
@@ -135,8 +140,8 @@ fn a_stalled_watcher_blocks_no_others_and_reports_lost_history() {
 fn a_lagging_watcher_catches_up() {
     let node = small_journal();
     let client = node.client().unwrap();
-    let (slow, fast) =
-        (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::prefix("")));
+    let slow = open(&client, WatchOptions::key("k"));
+    let fast = open(&client, WatchOptions::prefix(""));
     let write = || client.put("k".into(), vec![0; 64 << 10].into(), long_timeout()).wait().unwrap();
     for count in [64, 1, 1] {
         let revisions: Vec<_> = (0..count).map(|_| write()).collect();
@@ -168,9 +173,10 @@ fn many_watches_share_few_polls_and_each_gets_its_own_events() {
 #[test]
 fn an_idle_watch_keeps_up_with_a_journal_that_others_fill() {
     let node = small_journal();
-    let (client, other) = (node.client().unwrap(), node.client().unwrap());
-    let (idle, busy) =
-        (open(&client, WatchOptions::key("idle")), open(&other, WatchOptions::key("busy")));
+    let client = node.client().unwrap();
+    let other = node.client().unwrap();
+    let idle = open(&client, WatchOptions::key("idle"));
+    let busy = open(&other, WatchOptions::key("busy"));
     for _ in 0..64 {
         other.put("busy".into(), vec![0; 256 << 10].into(), long_timeout()).wait().unwrap();
         next(&busy);
@@ -184,7 +190,8 @@ fn an_idle_watch_keeps_up_with_a_journal_that_others_fill() {
 
 #[test]
 fn a_cursor_of_another_cluster_is_refused() {
-    let (one, other) = (small_journal(), small_journal());
+    let one = small_journal();
+    let other = small_journal();
     let cursor = open(&one.client().unwrap(), WatchOptions::key("k")).cursor();
     let error =
         other.client().unwrap().watch(resumed(WatchOptions::key("k"), cursor)).wait().unwrap_err();
@@ -213,12 +220,14 @@ fn revoking_a_permission_ends_only_the_watches_that_needed_it() {
     let cluster = TlsCluster::start(1);
     let client = block_on(async {
         cluster.user("reader", Permission::Read, "a/").await;
-        let (role, prefix, permission) = ("reader".into(), "b/".into(), Permission::Read);
+        let role = "reader".into();
+        let prefix = "b/".into();
+        let permission = Permission::Read;
         cluster.change(AccessChange::GrantPrefix { role, prefix, permission }).await;
         cluster.client(&cluster.nodes[0].address(), "reader").await.unwrap()
     });
-    let (kept, revoked) =
-        (open(&client, WatchOptions::prefix("a/")), open(&client, WatchOptions::prefix("b/")));
+    let kept = open(&client, WatchOptions::prefix("a/"));
+    let revoked = open(&client, WatchOptions::prefix("b/"));
     block_on(
         cluster.change(AccessChange::RevokePrefix { role: "reader".into(), prefix: "b/".into() }),
     );
@@ -243,7 +252,8 @@ fn a_cursor_outlasts_the_history_of_other_keys_and_a_restart() {
     let watch = open(&client, idle.clone());
     put(&client, "config/a", "1").unwrap();
     next(&watch);
-    let (kept, lost) = (watch.cursor(), open(&client, busy.clone()).cursor());
+    let kept = watch.cursor();
+    let lost = open(&client, busy.clone()).cursor();
     drop(watch);
     for _ in 0..10 {
         client.put("jobs/state".into(), vec![0; 1 << 20].into(), long_timeout()).wait().unwrap();

@@ -1,7 +1,8 @@
 """The circuit breaker of a cache with `fail_open`, and of a Celery producer.
 
 After a call has failed, a thread probes the store until it answers. Meanwhile calls return their fallback at once.
-Such a thread also makes the first connection, which can take much longer than a call.
+Such a thread also makes the first connection, which can take much longer than a call, and it deletes the copies
+that any cache has failed to overwrite.
 """
 
 import logging
@@ -83,7 +84,7 @@ class Breaker:
             try:
                 return function(*args, **kwargs)
             except (distkv.StorageFullError, distkv.TooLargeError) as error:
-                if isinstance(error, distkv.TooLargeError) and "size quota" not in str(error):
+                if isinstance(error, distkv.TooLargeError) and error.reason != "SizeQuota":
                     raise
                 _report_full(store, str(error))
             # Only a disk that has lost its reserve refuses deletes, which is like an outage.
@@ -92,18 +93,6 @@ class Breaker:
             return fallback
 
         return self.call(fallback, write)
-
-    @contextmanager
-    def deleting_on_failure(self, key: str) -> Iterator[None]:
-        """For the write of a copy, whose older value must not be read afterwards."""
-        try:
-            yield
-        except (distkv.StorageFullError, distkv.TooLargeError, *_OUTAGE) as error:
-            if self._store and len(keys := _outdated.setdefault(self._store, set())) < _OUTDATED_KEYS:
-                keys.add(key)
-                if not isinstance(error, _OUTAGE):
-                    _delete_outdated(self._store)
-            raise
 
     def call(self, fallback: _T, function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
         if (store := self._store) is None:
@@ -198,6 +187,28 @@ class _Probe:
             self._failed(begun)
             return False
         return True
+
+
+@contextmanager
+def deleting_on_failure(store: CacheStore, key: str) -> Iterator[None]:
+    """For the write of a copy, whose older value must not be read afterwards."""
+    begun = time.monotonic()
+    try:
+        yield
+    except (distkv.StorageFullError, distkv.TooLargeError, *_OUTAGE) as error:
+        if len(keys := _outdated.setdefault(store, set())) < _OUTDATED_KEYS:
+            keys.add(key)
+        if isinstance(error, _OUTAGE):
+            # Other processes read the key too, so its deletion does not wait for this one's next call.
+            _Probe(store, _CACHE, begun).start()
+        else:
+            _delete_outdated(store)
+        raise
+
+
+def is_outdated(store: CacheStore, key: str) -> bool:
+    """Whether a write of a copy has failed, and its older value is not deleted yet."""
+    return key in _outdated.get(store, ())
 
 
 def _delete_outdated(store: Namespace) -> None:

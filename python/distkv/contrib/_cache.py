@@ -96,8 +96,8 @@ class CacheStore(Namespace):
     ) -> int | None:
         """Atomically adds to a value and keeps its TTL. Returns the sum, or None if the key is absent."""
         if _fits(delta) and dumps(delta) == pickled_integer(delta):
-            # An older cluster or a value of another form needs the transaction, which conflicts with other callers.
-            with suppress(distkv.InvalidArgumentError, distkv.UnsupportedError):
+            # A value of another form needs the transaction, which conflicts with other callers.
+            with suppress(distkv.InvalidArgumentError):
                 return self.client._increment_within(self.key(key), delta, *_INTEGER)
         total = None
 
@@ -124,13 +124,29 @@ class CacheStore(Namespace):
                     if pattern.matches(text := unescape(segment)):
                         yield text
 
-    def delete_matching(self, pattern: Glob) -> int:
+    def clear_except(self, is_kept: Callable[[str], bool]) -> None:
+        """As `clear`. The text of a hashed key is unknown, so `is_kept` gets its hash."""
+        keys = self.client.scan(prefix=self.prefix, keys_only=True)
+        self._delete_stored(key for key in keys if not is_kept(self._text(key)))
+
+    def _text(self, key: bytes) -> str:
+        try:
+            return unescape(key.removeprefix(self.prefix))
+        except UnicodeDecodeError:  # another program has written it
+            return ""
+
+    def _delete_stored(self, keys: Iterable[bytes]) -> int:
+        """Returns the number of keys that existed."""
+        deleted = 0
+        for chunk in _chunks(keys):
+            deleted += sum(self.client.batch([("delete", key) for key in chunk], by_partition=True))
+        return deleted
+
+    def delete_matching(self, pattern: Glob, is_kept: Callable[[str], bool]) -> int:
         """Returns the number of keys. It also deletes the hashed ones, since any of those may match."""
         if pattern.is_literal:
             return int(self.delete(pattern.prefix))
-        deleted = 0
-        for chunk in _chunks(map(self.key, self.matching(pattern))):
-            deleted += sum(self.client.batch([("delete", key) for key in chunk], by_partition=True))
+        deleted = self._delete_stored(self.key(name) for name in self.matching(pattern) if not is_kept(name))
         self.client.delete_prefix(self.prefix + HASHED)
         return deleted
 
@@ -142,8 +158,7 @@ class CacheStore(Namespace):
         return values
 
     def delete_many(self, keys: Iterable[str]) -> bool:
-        for chunk in _chunks(map(self.key, keys)):
-            self.client.batch([("delete", key) for key in chunk], by_partition=True)
+        self._delete_stored(map(self.key, keys))
         return True
 
     def set_many(self, values: Mapping[str, bytes], ttl: float | None) -> bool:

@@ -11,7 +11,7 @@ from ._namespace import Namespace
 
 _SHORTEST_TTL = 0.1
 
-# The locks that have a timeout, with its end. Garbage collection would release one that its caller has not kept.
+# The locks that have a timeout, with its end. One that was extended counts as lost, so dropping it would release it.
 _timed: dict[distkv.Lock, float] = {}
 
 
@@ -108,7 +108,8 @@ class Lock:
         return lock
 
     def _expired(self) -> distkv.ConflictError:
-        return distkv.ConflictError(f"the lock {self.name!r} has expired, so another may hold it; raise its timeout")
+        advice = "raise its timeout" if self.timeout else "this process was paused or could not reach the store"
+        return distkv.ConflictError(f"the lock {self.name!r} has expired, so another may hold it; {advice}")
 
     def __enter__(self) -> Self:
         if not self.acquire():

@@ -20,6 +20,8 @@ _POLL_SECONDS = 0.01
 _RETRY_SECONDS = 1.0
 _SETUP_SECONDS = 1.0
 _EXIT_SECONDS = 1.0
+# Just longer than the default `start_timeout`, whose error is more specific. With `peers`, a start has no limit.
+_CALL_SECONDS = 65.0
 
 
 def is_member(location: object) -> bool:
@@ -59,11 +61,14 @@ class Starter:
         wait_while(lambda: self._running() and self._error is None, _SETUP_SECONDS)
 
     def wait(self) -> None:
-        """Waits for the end of the current or next attempt, which `start_timeout` limits, and raises its error."""
+        """Waits for the end of the current or next attempt, and raises its error. The start outlasts this wait."""
         earlier = self._error
-        wait_while(lambda: self._running() and self._error is earlier)
-        if self._running() and self._error is not None:
-            raise copy.copy(self._error)  # each caller needs its own traceback
+        wait_while(lambda: self._running() and self._error is earlier, _CALL_SECONDS)
+        if not self._running():
+            return
+        if self._error is None or self._error is earlier:
+            raise distkv.UnavailableError("the cluster member is still starting; its log says what it waits for")
+        raise copy.copy(self._error)  # each caller needs its own traceback
 
     def _running(self) -> bool:
         # A child inherits the exit handler, and the thread too if that is a greenlet.

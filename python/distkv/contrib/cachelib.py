@@ -22,7 +22,7 @@ class Cache(BaseCache):
 
     location: a directory, a `distkv://` URL or a client.
     fail_open: during an outage, reads miss and writes are dropped instead of raising. So are writes that find no space.
-    max_size: bytes, or text such as "256MiB". Beyond it, entries are evicted by their expiry, but no sessions.
+    max_size: bytes, or text such as "256MiB". Beyond it, the oldest writes are evicted, but no sessions.
     settings: keywords of `distkv.connect`.
     """
 
@@ -110,5 +110,5 @@ class Cache(BaseCache):
         return list(keys) if self._guard(*keys).call(False, self._store.delete_many, keys) else []
 
     def clear(self) -> bool:
-        self._store.clear()
+        self._store.clear_except(lambda key: key.startswith(self._session_prefixes))
         return True

@@ -8,7 +8,7 @@ INSTALLED_APPS += ["distkv.contrib.django.MemberConfig"]  # if LOCATION has netw
 import copy
 import logging
 import pickle
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from typing import Any
@@ -21,7 +21,7 @@ from django.core.cache import caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import AppRegistryNotReady, ImproperlyConfigured
 
-from ._breaker import Breaker
+from ._breaker import Breaker, deleting_on_failure, is_outdated
 from ._cache import CacheStore, pickled_integer
 from ._glob import Glob, quote
 from ._lock import Lock
@@ -34,6 +34,8 @@ __all__ = ["Cache", "MemberConfig", "SessionStore"]
 # Of the keys of the session engines `cache` and `cached_db`.
 _SESSION_PREFIX = "django.contrib.sessions."
 _CACHED_DB_PREFIX = _SESSION_PREFIX + "cached_db"
+# The longest TTL of a `cached_db` session. It ends an outdated copy whose process has died before it could delete it.
+_COPY_SECONDS = 300
 
 
 def _dumps(value: Any) -> bytes:
@@ -108,7 +110,7 @@ class Cache(BaseCache):
 
     def _copying(self, key: Any, name: str) -> AbstractContextManager[None]:
         """`cached_db` only logs a failed write, and would then prefer the cache's older session to the database's."""
-        return self._breaker.deleting_on_failure(name) if str(key).startswith(_CACHED_DB_PREFIX) else nullcontext()
+        return deleting_on_failure(self._store, name) if str(key).startswith(_CACHED_DB_PREFIX) else nullcontext()
 
     def _session_prefixes(self) -> set[str] | None:
         """Those of the sessions that may be among this cache's keys. None until Django can load its session engine."""
@@ -122,19 +124,29 @@ class Cache(BaseCache):
             if isinstance(cache, Cache) and cache._unchecked_store.prefix == self._unchecked_store.prefix:
                 if (made := _made_prefix(cache, str(prefix))) is None and prefix != _CACHED_DB_PREFIX:
                     raise ImproperlyConfigured(
-                        "max_size could evict sessions, because their keys have no prefix of their own; "
-                        "name a cache with another KEY_PREFIX and without max_size in SESSION_CACHE_ALIAS"
+                        "max_size, clear and delete_pattern could delete sessions, because their keys have no prefix "
+                        "of their own; name a cache with another KEY_PREFIX and without max_size in SESSION_CACHE_ALIAS"
                     )
                 found.add(made)
         return {prefix for prefix in found if prefix}
+
+    def _session_test(self) -> Callable[[str], bool]:
+        """Tells whether a key that this cache has made is the only copy of a session."""
+        known = [_made_prefix(self, _SESSION_PREFIX), *(self._session_prefixes() or ())]
+        prefixes = tuple(prefix for prefix in known if prefix)
+        return lambda name: name.startswith(prefixes) and _CACHED_DB_PREFIX not in name
 
     def get_backend_timeout(self, timeout: float | None = DEFAULT_TIMEOUT) -> float | None:
         return self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self.make_and_validate_key(key, version)
-        stored = self._read_guard(key).call(None, self._store.get, name)
-        if str(key).startswith(_CACHED_DB_PREFIX):
+        is_copy = str(key).startswith(_CACHED_DB_PREFIX)
+        stored = None
+        # A deletion may end between the read and a later check, so the check comes first.
+        if not (is_copy and is_outdated(self._store, name)):
+            stored = self._read_guard(key).call(None, self._store.get, name)
+        if is_copy:
             self._missed_session = name if stored is None else None
         return default if stored is None else pickle.loads(stored)
 
@@ -146,8 +158,11 @@ class Cache(BaseCache):
         guard = self._guard(key)
         if name == self._missed_session:
             guard, self._missed_session = self._breaker, None
+        ttl = self.get_backend_timeout(timeout)
+        if str(key).startswith(_CACHED_DB_PREFIX):
+            ttl = _COPY_SECONDS if ttl is None else min(ttl, _COPY_SECONDS)
         with self._copying(key, name):
-            guard.write(False, [name], self._store.set, name, _dumps(value), self.get_backend_timeout(timeout))
+            guard.write(False, [name], self._store.set, name, _dumps(value), ttl)
 
     def add(self, key: Any, value: Any, timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name = self.make_and_validate_key(key, version)
@@ -200,7 +215,8 @@ class Cache(BaseCache):
         self._guard(*keys).call(False, self._store.delete_many, names)
 
     def clear(self) -> None:
-        self._store.clear()
+        """Deletes all entries except for sessions."""
+        self._store.clear_except(self._session_test())
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
         """The seconds until a key expires: 0 if it is absent, and None if it has no timeout."""
@@ -215,11 +231,20 @@ class Cache(BaseCache):
     def delete_pattern(
         self, pattern: str, version: int | None = None, prefix: str | None = None, itersize: int | None = None
     ) -> int:
-        """Deletes the matching keys, and returns their number. `prefix` replaces KEY_PREFIX. `itersize` is ignored."""
-        prefix = str(self.key_prefix if prefix is None else prefix)
-        store = copy.copy(self._store)
-        store.prefix = namespace_prefix("django", prefix)
-        return self._guard(pattern).call(0, store.delete_matching, self._glob(pattern, prefix, version))
+        """Deletes the matching keys, and returns their number. It leaves sessions unless it starts with their prefix.
+
+        `prefix` replaces KEY_PREFIX. `itersize` is ignored.
+        """
+        target = copy.copy(self)
+        target.key_prefix = str(self.key_prefix if prefix is None else prefix)
+        target.version = self.version if version is None else version
+        target._unchecked_store = store = copy.copy(self._store)
+        store.prefix = namespace_prefix("django", target.key_prefix)
+        glob, is_session = self._glob(pattern, target.key_prefix, version), target._session_test()
+        names_sessions = is_session(glob.prefix)
+        return self._guard(pattern).call(
+            0, store.delete_matching, glob, lambda name: is_session(name) and not names_sessions
+        )
 
     def _glob(self, pattern: str, prefix: str, version: int | None) -> Glob:
         version = self.version if version is None else version

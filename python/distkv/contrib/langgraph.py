@@ -51,7 +51,6 @@ class DistkvSaver(BaseCheckpointSaver[int]):
     """Pass it as `graph.compile(checkpointer=...)`. The asynchronous methods run in the event loop's executor.
 
     location: a directory, a `distkv://` URL or a blocking client.
-    share_channels: False stores all channels in each checkpoint, so that distkv 0.2.0 can read those up to 8 MiB.
     settings: keywords of `distkv.connect`.
     """
 
@@ -61,12 +60,10 @@ class DistkvSaver(BaseCheckpointSaver[int]):
         *,
         key_prefix: str = "",
         serde: SerializerProtocol | None = None,
-        share_channels: bool = True,
         **settings: Any,
     ) -> None:
         super().__init__(serde=serde)
         self._store = Namespace(location, "langgraph", key_prefix, settings)
-        self._share_channels = share_channels
 
     def _records(self, thread: str) -> Records:
         return Records(self._store.client, self._key(thread, ""), (b"w/", b"c/"))
@@ -165,7 +162,7 @@ class DistkvSaver(BaseCheckpointSaver[int]):
     ) -> RunnableConfig:
         parent, dumps = _Ref.of(config), self.serde.dumps_typed
         ref = parent._replace(id=checkpoint["id"])
-        values = checkpoint.get("channel_values", {}) if self._share_channels else {}
+        values = checkpoint.get("channel_values", {})
         # By content and not by version: two forks of a thread give the same version to different values.
         shared = {name: pair for name, value in values.items() if len((pair := dumps(value))[1]) >= _SHARED_BYTES}
         rest = {**checkpoint, "channel_values": values | dict.fromkeys(shared)} if shared else checkpoint

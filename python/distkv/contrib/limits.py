@@ -169,7 +169,8 @@ class Storage(storage.Storage, storage.MovingWindowSupport, storage.SlidingWindo
 
     def clear(self, key: str) -> None:
         name = self._store.key(key)
-        self._store.client.batch([("delete", name + strategy) for strategy in (_FIXED, _MOVING, _SLIDING)])
+        deletes: list[Any] = [("delete", name + strategy) for strategy in (_FIXED, _MOVING, _SLIDING)]
+        self._store.client.batch(deletes, by_partition=True)
 
     def reset(self) -> int:
         return self._store.clear()

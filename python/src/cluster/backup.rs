@@ -45,17 +45,20 @@ impl Client {
     /// is complete; after an interruption, call this again. For administrators only.
     ///
     /// revision_floor: new revisions and fencing tokens are higher than this, and always higher than the backup's.
+    /// keep_tokens: whether to restore the backup's access tokens, including any that have been revoked since. A backup
+    ///     that has tokens is refused without it.
     /// timeout: seconds for each request, not for the whole restore.
-    #[pyo3(signature = (path, *, revision_floor=0, timeout=None))]
+    #[pyo3(signature = (path, *, revision_floor=0, keep_tokens=None, timeout=None))]
     fn restore<'py>(
         &self,
         py: Python<'py>,
         #[pyo3(from_py_with = argument::path)] path: PathArgument,
         #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
+        #[pyo3(from_py_with = argument::keep_tokens)] keep_tokens: Option<bool>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let mut options = restore_options(py, None, None, revision_floor)?;
+            let mut options = restore_options(py, None, None, revision_floor, keep_tokens)?;
             options.timeout = convert::options(py, timeout)?.timeout;
             self.call(py, move |client| client.restore(path.0, options), summary)
         })
@@ -65,9 +68,11 @@ impl Client {
 /// Restores a backup file into a data directory, and returns a `BackupInfo`. A node started on the directory is the
 /// first of a new cluster, which others join. On failure or interruption, what was written is removed.
 ///
-/// partitions: at least the backup's. Default: the backup's.
+/// partitions: their number. Default: the backup's.
 /// replication_factor: default: the backup's.
 /// revision_floor: new revisions and fencing tokens are higher than this, and always higher than the backup's.
+/// keep_tokens: whether to restore the backup's access tokens, including any that have been revoked since. A backup
+///     that has tokens is refused without it.
 ///
 ///     >>> revision = db.put("greeting", "hello")
 ///     >>> info = db.backup("store.backup")
@@ -76,7 +81,7 @@ impl Client {
 ///     ...     restored.get("greeting")
 ///     b'hello'
 #[pyfunction]
-#[pyo3(signature = (path, data_dir, *, partitions=None, replication_factor=None, revision_floor=0))]
+#[pyo3(signature = (path, data_dir, *, partitions=None, replication_factor=None, revision_floor=0, keep_tokens=None))]
 pub fn restore(
     py: Python<'_>,
     #[pyo3(from_py_with = argument::path)] path: PathArgument,
@@ -84,9 +89,11 @@ pub fn restore(
     #[pyo3(from_py_with = argument::partitions)] partitions: Option<i64>,
     #[pyo3(from_py_with = argument::replication_factor)] replication_factor: Option<i64>,
     #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
+    #[pyo3(from_py_with = argument::keep_tokens)] keep_tokens: Option<bool>,
 ) -> PyResult<Py<PyAny>> {
     guard(py, || {
-        let options = restore_options(py, partitions, replication_factor, revision_floor)?;
+        let options =
+            restore_options(py, partitions, replication_factor, revision_floor, keep_tokens)?;
         let _source = logs::start(py)?;
         summary(py, wait(py, || api::restore(path.0, data_dir.0, options))?)
     })
@@ -104,7 +111,8 @@ pub fn verify_backup(
 
 #[pymethods]
 impl Awaited {
-    #[pyo3(signature = (path, data_dir, partitions, replication_factor, revision_floor))]
+    #[pyo3(signature = (path, data_dir, partitions, replication_factor, revision_floor, keep_tokens))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn restore<'py>(
         &self,
         py: Python<'py>,
@@ -113,9 +121,11 @@ impl Awaited {
         #[pyo3(from_py_with = argument::partitions)] partitions: Option<i64>,
         #[pyo3(from_py_with = argument::replication_factor)] replication_factor: Option<i64>,
         #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
+        #[pyo3(from_py_with = argument::keep_tokens)] keep_tokens: Option<bool>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let options = restore_options(py, partitions, replication_factor, revision_floor)?;
+            let options =
+                restore_options(py, partitions, replication_factor, revision_floor, keep_tokens)?;
             self.begin_with_logs(py, || api::restore(path.0, data_dir.0, options), summary)
         })
     }
@@ -134,11 +144,13 @@ fn restore_options(
     partitions: Option<i64>,
     replication_factor: Option<i64>,
     revision_floor: i64,
+    keep_tokens: Option<bool>,
 ) -> PyResult<RestoreOptions> {
     let mut options = RestoreOptions::default();
     options.partitions = convert::setting(py, "partitions", partitions)?;
     options.replication_factor = convert::setting(py, "replication_factor", replication_factor)?;
     options.revision_floor = convert::number(py, "revision_floor", revision_floor)?;
+    options.choose_tokens(keep_tokens);
     Ok(options)
 }
 

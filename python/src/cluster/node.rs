@@ -28,7 +28,8 @@ impl Resource for api::Node {
 /// created from it are garbage collected, or until the interpreter exits.
 ///
 /// The constructor returns once the node is a cluster member and can serve requests. Given addresses to `join` it
-/// joins their cluster; given none it bootstraps one, or resumes the one in its data directory.
+/// joins their cluster; given none it bootstraps one, or resumes the one in its data directory. A member needs
+/// `data_dir`, or else `in_memory=True`; a bare `Node()` keeps its data in memory, for tests.
 ///
 ///     >>> with distkv.Node("n1") as first, distkv.Node("n2", join=[first.address]) as second:
 ///     ...     revision = first.client().put("greeting", "hello")
@@ -77,7 +78,7 @@ impl Node {
         guard(py, || {
             let config = node_config(py, data_dir, settings)?;
             let _source = logs::start(py)?;
-            Ok(Node::new(wait(py, || api::Node::start_with(config))?))
+            Ok(Node::new(wait(py, || api::Node::start(config))?))
         })
     }
 

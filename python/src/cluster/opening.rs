@@ -47,8 +47,8 @@ pub fn connect(
 }
 
 /// Opens a store in a directory: starts a node in this process, and returns a client of it. Closing the
-/// client stops the node. Takes the same keywords as `Node`. Unless `listen` is given, its loopback port
-/// serves only processes of the same OS user. There is no `timeout` keyword: pass one to each call.
+/// client stops the node. Takes the same keywords as `Node`. Without TLS, its loopback port
+/// serves only this OS user and root. There is no `timeout` keyword: pass one to each call.
 ///
 /// shared: let several processes open the directory, each with `shared=True`. One runs the node, and
 ///     another takes over when it ends.
@@ -73,7 +73,7 @@ pub fn open(
             let client = wait(py, || api::Client::open_shared(config))?;
             return Ok(Client::new(Connection::remote(client)));
         }
-        let node = wait(py, || api::Node::start_with(config))?;
+        let node = wait(py, || api::Node::start(config))?;
         embedded_client(py, node)
     })
 }
@@ -147,7 +147,7 @@ impl Awaited {
                 let start = || api::Client::open_shared(config);
                 return self.begin_with_logs(py, start, remote_client);
             }
-            let start = || api::Node::start_with(config);
+            let start = || api::Node::start(config);
             self.begin_with_logs(py, start, |py, node| embedded_client(py, node)?.into_py_any(py))
         })
     }
@@ -161,7 +161,7 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let config = node_config(py, data_dir, settings)?;
-            let start = || api::Node::start_with(config);
+            let start = || api::Node::start(config);
             self.begin_with_logs(py, start, |py, node| Node::new(node).into_py_any(py))
         })
     }

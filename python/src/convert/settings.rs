@@ -1,7 +1,7 @@
 //! Converts the keywords of `Node`, `open` and `connect` using the core's table of settings.
 
 use kvcore::api::{
-    Location, NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings,
+    Location, NodeConfig, Setting, SettingScope, SettingType, SettingValue, Settings,
 };
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -35,13 +35,13 @@ pub fn node_config(
     py: Python<'_>,
     data_dir: Option<PathArgument>,
     keywords: Keywords<'_, '_>,
-) -> PyResult<NodeOptions> {
+) -> PyResult<NodeConfig> {
     let mut settings = parse(py, "Node", SettingScope::Node, keywords)?;
     raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
     drained_on_sigterm(py, raise(py, settings.node_config())?)
 }
 
-/// Builds the configuration for `open`, which serves only this OS user unless `listen` is given.
+/// Builds the configuration for `open`.
 ///
 /// # Errors
 /// As [`node_config`].
@@ -49,13 +49,13 @@ pub fn store_config(
     py: Python<'_>,
     path: PathArgument,
     keywords: Keywords<'_, '_>,
-) -> PyResult<NodeOptions> {
+) -> PyResult<NodeConfig> {
     let mut settings = parse(py, "open", SettingScope::Node, keywords)?;
     raise(py, settings.set("data_dir", path.0))?;
     drained_on_sigterm(py, raise(py, settings.store_config())?)
 }
 
-fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOptions> {
+fn drained_on_sigterm(py: Python<'_>, options: NodeConfig) -> PyResult<NodeConfig> {
     if options.ephemeral {
         prepare_ephemeral(py)?;
     }

@@ -87,7 +87,9 @@ pub fn not_a_duration<T>(prefix: &str, arg: &Bound<'_, PyAny>) -> PyResult<T> {
     let expected =
         format!("{prefix} a number of seconds or a timedelta, or text with a unit such as '5s'");
     if arg.is_instance_of::<PyString>() {
-        return Err(PyTypeError::new_err(format!("{expected}, not {}", arg.repr()?)));
+        let units = "; write 'm' for minutes and 'months' for months";
+        let units = if arg.to_string().contains('M') { units } else { "" };
+        return Err(PyTypeError::new_err(format!("{expected}, not {}{units}", arg.repr()?)));
     }
     wrong_type(&expected, arg)
 }

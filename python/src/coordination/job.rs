@@ -167,16 +167,20 @@ impl Job {
         self.client.run_on(py, &self.handle, api::Job::ack)
     }
 
-    /// Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list
-    /// instead. ConflictError if the claim has ended.
-    #[pyo3(signature = (delay=0.0))]
+    /// Returns the job to the end of its queue after `delay`, by default the claim's backoff. After its last attempt it
+    /// goes to the dead-letter list instead. ConflictError if the claim has ended.
+    #[pyo3(signature = (delay=None))]
     fn retry<'py>(
         &self,
         py: Python<'py>,
-        #[pyo3(from_py_with = argument::delay)] delay: f64,
+        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let delay = guard(py, || convert::seconds(py, "delay", delay))?;
-        self.client.run_on(py, &self.handle, move |job| job.retry(delay))
+        let delay =
+            guard(py, || delay.map(|given| argument::duration("delay", given)).transpose())?;
+        self.client.run_on(py, &self.handle, move |job| match delay {
+            Some(delay) => job.retry(delay),
+            None => job.fail(String::new()),
+        })
     }
 
     /// As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps `error`,
@@ -288,7 +292,8 @@ impl Client {
         consumer: Option<u64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (queue, client) = (convert::bytes("queue", queue)?, self.share());
+            let queue = convert::bytes("queue", queue)?;
+            let client = self.share();
             let mut options = ClaimOptions::default();
             options.wait = convert::options(py, timeout)?.timeout;
             options.ttl = ttl;

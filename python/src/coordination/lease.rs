@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, LeaseId, LeaseOptions, Misuse, Result};
+use kvcore::api::{self, LeaseId, LeaseOptions, Result};
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyInt, PyTuple};
 
 use crate::client::{Client, object};
 use crate::convert::{self, argument};
-use crate::coordination::misuse;
-use crate::coordination::renewable::{DEFAULT_TTL, exit, native_handle, wait_at_exit, wait_lost};
+use crate::coordination::renewable::{
+    DEFAULT_TTL, exit, has_class, keep, native_handle, wait_at_exit, wait_lost,
+};
 use crate::runtime::errors::{guard, raise};
 use crate::runtime::handle::{Handle, Resource, get};
 
@@ -40,8 +41,8 @@ pub fn lease_id(arg: &Bound<'_, PyAny>) -> PyResult<LeaseId> {
 
 /// Keeps the keys that are put with `lease=` alive; `Client.lease` creates it. Any thread may use it.
 ///
-/// It is renewed in the background, without the GIL. Leaving its `with` block revokes it, and so does
-/// garbage collection, with a RuntimeWarning: keep a reference for as long as the keys should exist.
+/// It is renewed in the background, without the GIL, until it is revoked or its client is closed. Leaving its
+/// `with` block revokes it.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Lease {
     handle: Arc<Handle<api::Lease>>,
@@ -57,9 +58,9 @@ pub struct Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        // The wrapper of `distkv.aio` warns instead, so the result of a cancelled call is dropped silently.
+        // The wrapper of `distkv.aio` does this instead, so that the result of a cancelled call is not kept.
         if self.client.is_blocking() {
-            self._warn_if_held();
+            self._keep_if_held();
         }
     }
 }
@@ -99,7 +100,10 @@ impl Lease {
 
     #[pyo3(signature = (*exception))]
     fn __exit__(&self, py: Python<'_>, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
-        guard(py, || exit(&self.handle, exception, api::Lease::revoke))
+        guard(py, || match exit(&self.handle, exception, api::Lease::revoke) {
+            Err(error) if has_class(py, &error, "ClosedError")? => Ok(()),
+            ended => ended,
+        })
     }
 
     /// A future that completes when the lease is lost, for `distkv.aio`.
@@ -108,9 +112,9 @@ impl Lease {
     }
 
     /// Called when the program drops its last reference.
-    fn _warn_if_held(&self) {
-        if self.handle.get().is_ok_and(|lease| !lease.is_lost()) {
-            misuse::warn_in_drop(Misuse::DroppedLease);
+    fn _keep_if_held(&self) {
+        if self.handle.get().is_ok_and(|lease| !lease.is_over()) {
+            keep(&self.handle, &self.client, api::Lease::is_over);
         }
     }
 
@@ -143,14 +147,16 @@ impl Client {
         #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (mut options, client) = (LeaseOptions::default(), self.share());
+            let mut options = LeaseOptions::default();
+            let client = self.share();
             options.timeout = convert::options(py, timeout)?.timeout;
             options.manual_renewal = manual_renewal;
             self.call(
                 py,
-                move |client| client.lease_with(ttl, options),
+                move |client| client.lease(ttl, options),
                 move |py, lease| {
-                    let (id, ttl) = (lease.id().0, lease.ttl().as_secs_f64());
+                    let id = lease.id().0;
+                    let ttl = lease.ttl().as_secs_f64();
                     object(py, Lease { handle: Handle::new(lease), client, id, ttl })
                 },
             )
@@ -167,7 +173,8 @@ impl Client {
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (id, options) = (lease_id(lease)?, convert::options(py, timeout)?);
+            let id = lease_id(lease)?;
+            let options = convert::options(py, timeout)?;
             self.call(py, move |client| client.revoke_lease(id, options), |py, ()| Ok(py.None()))
         })
     }

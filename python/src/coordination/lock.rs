@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, Fence, LockOptions, Misuse, Result};
+use kvcore::api::{self, Fence, LockOptions, Result};
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyTuple, PyType};
 
 use crate::client::{Client, object, plain_object};
 use crate::convert::{self, argument};
-use crate::coordination::misuse;
-use crate::coordination::renewable::{DEFAULT_TTL, exit, native_handle, wait_at_exit, wait_lost};
+use crate::coordination::renewable::{
+    DEFAULT_TTL, exit, keep, native_handle, wait_at_exit, wait_lost,
+};
 use crate::runtime::errors::{guard, raise};
 use crate::runtime::handle::{Handle, Resource, get};
 
@@ -23,6 +25,22 @@ impl Resource for api::Lock {
         wait_at_exit(self.release());
         Ok(())
     }
+}
+
+/// The default of `fence`. Signatures show it as `...`.
+pub const NO_FENCE: Option<&Bound<'_, PyAny>> = None;
+
+/// Extracts a `fence` that the caller has passed.
+///
+/// # Errors
+/// `TypeError` for None, which is what a failed `try_lock` returns.
+pub fn given_fence<'a, 'py>(arg: &'a Bound<'py, PyAny>) -> PyResult<Option<&'a Bound<'py, PyAny>>> {
+    if arg.is_none() {
+        return Err(PyTypeError::new_err(
+            "fence must be a lock, not None; check that the lock was acquired, or omit the argument",
+        ));
+    }
+    Ok((!arg.is(arg.py().Ellipsis())).then_some(arg))
 }
 
 /// Converts a lock or a `distkv.Fence`.
@@ -55,9 +73,9 @@ fn fence_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
 /// An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
 /// Any thread may use it.
 ///
-/// It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
-/// garbage collection, with a RuntimeWarning. It can be lost at any time, so pass it as `fence=` to the
-/// writes that it protects.
+/// It is renewed in the background, without the GIL, until it is released or its client is closed. It can be
+/// lost at any time, so pass it as `fence=` to the writes that it protects. Leaving its `with` block releases
+/// it, and raises ConflictError if it was lost.
 ///
 /// It is one acquisition, so a second `with` block raises InvalidArgumentError. `Mutex` is reusable.
 #[pyclass(frozen, module = "distkv", weakref)]
@@ -84,9 +102,9 @@ fn options(label: Option<String>, manual_renewal: bool) -> LockOptions {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // The wrapper of `distkv.aio` warns instead, so the result of a cancelled call is dropped silently.
+        // The wrapper of `distkv.aio` does this instead, so that the result of a cancelled call is not kept.
         if self.client.is_blocking() {
-            self._warn_if_held();
+            self._keep_if_held();
         }
     }
 }
@@ -146,7 +164,12 @@ impl Lock {
 
     #[pyo3(signature = (*exception))]
     fn __exit__(&self, py: Python<'_>, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
-        guard(py, || exit(&self.handle, exception, api::Lock::release))
+        guard(py, || exit(&self.handle, exception, api::Lock::leave))
+    }
+
+    /// The end of an `async with` block, for `distkv.aio`.
+    fn _leave<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.client.run_on(py, &self.handle, api::Lock::leave)
     }
 
     /// A future that completes when the lock is lost, for `distkv.aio`.
@@ -155,9 +178,12 @@ impl Lock {
     }
 
     /// Called when the program drops its last reference.
-    fn _warn_if_held(&self) {
-        if self.handle.get().is_ok_and(|lock| !lock.is_lost()) {
-            misuse::warn_in_drop(Misuse::DroppedLock);
+    fn _keep_if_held(&self) {
+        if let Ok(lock) = self.handle.get()
+            && !lock.is_lost()
+        {
+            lock.release_at_close();
+            keep(&self.handle, &self.client, api::Lock::is_lost);
         }
     }
 
@@ -192,11 +218,12 @@ impl Client {
         #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (name, client) = (convert::bytes("name", name)?, self.share());
+            let name = convert::bytes("name", name)?;
+            let client = self.share();
             let wait = convert::options(py, timeout)?.timeout;
             self.call(
                 py,
-                move |client| client.lock_with(name, ttl, wait, options(label, manual_renewal)),
+                move |client| client.lock(name, ttl, wait, options(label, manual_renewal)),
                 move |py, lock| object(py, Lock::new(client, lock)),
             )
         })
@@ -220,10 +247,11 @@ impl Client {
         #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (name, client) = (convert::bytes("name", name)?, self.share());
+            let name = convert::bytes("name", name)?;
+            let client = self.share();
             self.call(
                 py,
-                move |client| client.try_lock_with(name, ttl, options(label, manual_renewal)),
+                move |client| client.try_lock(name, ttl, options(label, manual_renewal)),
                 move |py, lock| object(py, lock.map(|lock| Lock::new(client, lock))),
             )
         })
@@ -251,12 +279,14 @@ impl Client {
         #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (name, value) = (convert::bytes("name", name)?, convert::bytes("value", value)?);
-            let (wait, client) = (convert::options(py, timeout)?.timeout, self.share());
+            let name = convert::bytes("name", name)?;
+            let value = convert::bytes("value", value)?;
+            let wait = convert::options(py, timeout)?.timeout;
+            let client = self.share();
             self.call(
                 py,
                 move |client| {
-                    client.campaign_with(name, value, ttl, wait, options(None, manual_renewal))
+                    client.campaign(name, value, ttl, wait, options(None, manual_renewal))
                 },
                 move |py, lock| object(py, Lock::new(client, lock)),
             )
@@ -272,7 +302,8 @@ impl Client {
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (name, options) = (convert::bytes("name", name)?, convert::options(py, timeout)?);
+            let name = convert::bytes("name", name)?;
+            let options = convert::options(py, timeout)?;
             self.call(
                 py,
                 move |client| client.leader(name, options),

@@ -1,13 +1,16 @@
 //! Code shared by leases, locks and jobs, which are renewed in the background and can be lost.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kvcore::api::Op;
+use parking_lot::Mutex;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
+use crate::client::Client;
 use crate::convert;
 use crate::runtime::errors::guard;
 use crate::runtime::handle::{Handle, Resource, get};
@@ -28,6 +31,33 @@ pub fn wait_at_exit<T: Send + 'static>(ending: Op<T>) {
         drop(ending.wait_for(SHUTDOWN_WAIT));
         TIMED_OUT.fetch_or(began.elapsed() >= SHUTDOWN_WAIT, Ordering::Relaxed);
     }
+}
+
+/// A lease or lock to which the program no longer refers.
+struct Kept {
+    /// Owns the handle.
+    is_lost: Box<dyn Fn() -> bool + Send>,
+    /// Keeps the client open.
+    _client: Client,
+}
+
+/// Keeps a lease or lock until it is lost, so that garbage collection does not end it. Needs the GIL.
+pub fn keep<R: Resource>(handle: &Arc<Handle<R>>, client: &Client, is_lost: fn(&R) -> bool) {
+    static KEPT: Mutex<Vec<Kept>> = Mutex::new(Vec::new());
+    let handle = Arc::clone(handle);
+    let is_lost = Box::new(move || handle.get().map_or(true, |resource| is_lost(&resource)));
+    let mut kept = KEPT.lock();
+    let mut lost = Vec::<Kept>::new();
+    // Pruning only when full takes amortized constant time.
+    if kept.len() == kept.capacity() {
+        lost.extend(kept.extract_if(.., |entry| (entry.is_lost)()));
+        let live = kept.len();
+        kept.reserve(live);
+    }
+    kept.push(Kept { is_lost, _client: client.share() });
+    // Dropping a handle releases the GIL, and the next thread may want the list.
+    drop(kept);
+    drop(lost);
 }
 
 /// The native handle inside a lease, lock or job of `distkv.aio`; any other object unchanged.
@@ -52,7 +82,7 @@ pub fn wait_lost<R: Resource>(
 
 /// Ends a lease or lock at the end of its `with` block.
 ///
-/// It does nothing in a forked child, where the parent is the owner, or after the client was closed. A failure never
+/// It does nothing in a forked child, where the parent is the owner, or once interpreter exit has ended it. A failure never
 /// replaces the block's own exception, because the TTL ends the lease or lock anyway.
 ///
 /// # Errors
@@ -65,10 +95,11 @@ pub fn exit<R: Resource, T: Send + 'static>(
     let py = exception.py();
     let Ok(resource) = handle.get() else { return Ok(()) };
     let Err(error) = wait(py, move || end(&resource)) else { return Ok(()) };
-    let errors = py.import("distkv._errors")?;
-    let ignored = match exception.iter().any(|item| !item.is_none()) {
-        true => errors.getattr("Error")?,
-        false => errors.getattr("ClosedError")?,
-    };
-    if error.is_instance(py, &ignored) { Ok(()) } else { Err(error) }
+    let has_raised = exception.iter().any(|item| !item.is_none());
+    if has_raised && has_class(py, &error, "Error")? { Ok(()) } else { Err(error) }
+}
+
+/// Whether an exception is an instance of the package's class with this name.
+pub fn has_class(py: Python<'_>, error: &PyErr, name: &str) -> PyResult<bool> {
+    Ok(error.is_instance(py, &py.import("distkv._errors")?.getattr(name)?))
 }

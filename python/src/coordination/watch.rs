@@ -252,7 +252,8 @@ impl Client {
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (name, options) = (convert::bytes("name", name)?, convert::options(py, timeout)?);
+            let name = convert::bytes("name", name)?;
+            let options = convert::options(py, timeout)?;
             let client = self.share();
             self.call(
                 py,

@@ -102,7 +102,8 @@ impl Worker {
 }
 
 fn options(arg: &Bound<'_, PyDict>) -> PyResult<WorkerOptions> {
-    let (py, mut options) = (arg.py(), WorkerOptions::default());
+    let py = arg.py();
+    let mut options = WorkerOptions::default();
     options.caller_logs_errors = true;
     for (name, value) in arg {
         let name = name.extract::<String>()?;
@@ -164,7 +165,8 @@ impl Client {
     ) -> PyResult<(Worker, u32)> {
         guard(py, || {
             let queues = argument::items("handlers", queues, |name| convert::bytes("queue", name))?;
-            let (options, connection) = (options(keywords)?, self.connection(py)?);
+            let options = options(keywords)?;
+            let connection = self.connection(py)?;
             let worker =
                 raise(py, py.detach(move || connection.client().worker(&queues, options)))?;
             let _handle = Handle::new(worker.clone());

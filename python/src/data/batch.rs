@@ -1,6 +1,6 @@
 //! The methods of `distkv.Client` that read or write many keys in one call.
 
-use kvcore::api::{Change, Expiry};
+use kvcore::api::{BatchOptions, Change};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -12,15 +12,15 @@ use crate::runtime::errors::guard;
 #[pymethods]
 impl Client {
     /// Reads an iterable of keys in one call. Returns a dict from each key, as bytes and in the order given, to
-    /// its value, or None if it is absent. The keys of one root partition are read from one point-in-time view,
-    /// up to 4 MiB; with `by_partition`, only those of one current partition (see `batch`). The limits are 10,000
+    /// its value, or None if it is absent. The keys are read at one instant, unless the read is stale;
+    /// with `by_partition`, only those of one partition are (see `batch`). The limits are 10,000
     /// keys and 256 MiB of values. `consistency` and `prefer` are as for `get`.
     ///
     ///     >>> db["a"] = "1"
     ///     >>> db.get_many(["a", "b"])
     ///     {b'a': b'1', b'b': None}
     ///
-    /// If some keys fail, the first failure in input order is raised. Its `answers` is that dict, with an
+    /// If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
     /// exception in place of each value that could not be read.
     #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", by_partition=false, timeout=None))]
     fn get_many<'py>(
@@ -62,7 +62,7 @@ impl Client {
     ///     >>> list(db.put_many((f"user/{n}", name) for n, name in enumerate(["Ada", "Grace"])))
     ///     [b'user/0', b'user/1']
     ///
-    /// If some keys fail, the first failure in input order is raised. Its `answers` is that dict, with an
+    /// If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
     /// exception in place of the revision of each key that failed.
     #[pyo3(signature = (
         mapping_or_pairs, *, ttl=None, lease=None, keep_ttl=false, by_partition=false, timeout=None
@@ -86,7 +86,9 @@ impl Client {
             let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value }).collect();
             self.call(
                 py,
-                move |client| client.batch_with(puts, expiry, by_partition, options),
+                move |client| {
+                    client.batch(puts, BatchOptions { call: options, expiry, by_partition })
+                },
                 move |py, results| {
                     let to_py = |changed| many::changed(py, changed);
                     object(py, many::by_key(py, &keys, results, to_py)?)
@@ -97,21 +99,16 @@ impl Client {
 
     /// Applies many changes in one call, each `("put", key, value)` or `("delete", key)`. Returns a list with the
     /// new revision for each put, and for each delete whether the key existed. The limits are 10,000 changes and
-    /// 16 MiB. For conditions, or atomicity across partitions, use `commit`.
+    /// 16 MiB. For conditions, use `commit`.
     ///
-    /// It is atomic within each root partition only, and distkv decides which keys share one. Their changes are
-    /// applied in order, all or none, and readers never see a partial result. Changes to different partitions are
-    /// applied and become visible independently; some may succeed while others fail.
-    ///
-    /// A root partition is one that the cluster was created with. Once it has split, keeping its changes atomic
-    /// costs a transaction. `by_partition` avoids that: only the changes to one current partition are atomic.
-    /// With `partitions="auto"`, that is always so.
+    /// The changes are applied in order, all or none. With `by_partition`, only those of one partition are, which
+    /// avoids a transaction; partitions then succeed or fail independently.
     ///
     ///     >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
     ///     >>> revision > 0, existed
     ///     (True, False)
     ///
-    /// If some changes fail, the first failure in input order is raised. Its `answers` is that list, with an
+    /// If some changes fail `by_partition`, the first failure in input order is raised. Its `answers` is that list, with an
     /// exception in place of the result of each change that failed.
     #[pyo3(signature = (changes, *, by_partition=false, timeout=None))]
     fn batch<'py>(
@@ -126,7 +123,12 @@ impl Client {
             let options = convert::options(py, timeout)?;
             self.call(
                 py,
-                move |client| client.batch_with(changes, Expiry::Never, by_partition, options),
+                move |client| {
+                    client.batch(
+                        changes,
+                        BatchOptions { call: options, by_partition, ..BatchOptions::default() },
+                    )
+                },
                 |py, results| {
                     let results = many::in_order(py, results, |changed| many::changed(py, changed));
                     object(py, results?)

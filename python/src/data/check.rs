@@ -66,7 +66,6 @@ impl Check {
                 let end = end.as_ref().map(|end| PyBytes::new(py, end));
                 ("range", (PyBytes::new(py, start), end).into_pyobject(py)?)
             }
-            _ => return Ok("<distkv.Check>".into()),
         };
         Ok(format!("distkv.Check.{name}{}", arguments.repr()?))
     }

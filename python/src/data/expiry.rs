@@ -72,7 +72,8 @@ impl Client {
     ) -> PyResult<Bound<'py, PyAny>> {
         static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         guard(py, || {
-            let (key, options) = (convert::bytes("key", key)?, convert::options(py, timeout)?);
+            let key = convert::bytes("key", key)?;
+            let options = convert::options(py, timeout)?;
             self.call(
                 py,
                 move |client| client.ttl(key, options),
@@ -102,7 +103,8 @@ impl Client {
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (key, ttl) = (convert::bytes("key", key)?, ttl.map(argument::ttl).transpose()?);
+            let key = convert::bytes("key", key)?;
+            let ttl = ttl.map(argument::ttl).transpose()?;
             let options = convert::write_options(py, timeout, if_revision, false)?;
             self.call(py, move |client| client.set_ttl(key, ttl, options), plain_object)
         })

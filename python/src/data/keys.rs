@@ -1,12 +1,12 @@
 //! The methods of `distkv.Client` that read or write one key.
 
-use kvcore::api::{self, CallOptions};
+use kvcore::api::{self, CallOptions, DeleteOptions, PutOptions};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::client::{Client, object, plain_object};
 use crate::convert::{self, argument, buffer};
-use crate::coordination::{lock, misuse};
+use crate::coordination::lock;
 use crate::data::expiry;
 use crate::runtime::errors::guard;
 
@@ -40,14 +40,15 @@ impl Client {
     /// ttl: seconds, a timedelta or text such as "5m", after which the key is deleted.
     /// lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended.
     /// keep_ttl: the key keeps the TTL or lease that it has. A put with none of these three makes the key permanent.
-    /// fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.
+    /// fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held. None is a
+    ///     TypeError.
     ///
     ///     >>> first = db.put("greeting", "hello")
     ///     >>> db.put("greeting", "good morning", if_revision=first) > first
     ///     True
     #[pyo3(signature = (
         key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, keep_ttl=false,
-        fence=misuse::NO_FENCE, timeout=None
+        fence=lock::NO_FENCE, timeout=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     pub fn put<'py>(
@@ -60,11 +61,12 @@ impl Client {
         ttl: Option<&Bound<'py, PyAny>>,
         lease: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: bool,
-        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = lock::given_fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
+            let key = convert::bytes("key", key)?;
+            let value = convert::bytes("value", value)?;
             let options = convert::write_options(py, timeout, if_revision, if_absent)?;
             if ttl.is_none() && lease.is_none() && !keep_ttl && fence.is_none() {
                 return self.call(py, move |client| client.put(key, value, options), plain_object);
@@ -73,7 +75,7 @@ impl Client {
             let fence = fence.map(lock::fence).transpose()?;
             self.call(
                 py,
-                move |client| client.put_with(key, value, expiry, fence, options),
+                move |client| client.put(key, value, PutOptions { call: options, expiry, fence }),
                 plain_object,
             )
         })
@@ -145,20 +147,24 @@ impl Client {
     ///     >>> db["greeting"] = "hello"
     ///     >>> db.delete("greeting"), db.delete("greeting")
     ///     (True, False)
-    #[pyo3(signature = (key, *, if_revision=None, fence=misuse::NO_FENCE, timeout=None))]
+    #[pyo3(signature = (key, *, if_revision=None, fence=lock::NO_FENCE, timeout=None))]
     pub fn delete<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = argument::if_revision)] if_revision: Option<i64>,
-        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = lock::given_fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
             let options = convert::write_options(py, timeout, if_revision, false)?;
             let fence = fence.map(lock::fence).transpose()?;
-            self.call(py, move |client| client.delete_with(key, fence, options), plain_object)
+            self.call(
+                py,
+                move |client| client.delete(key, DeleteOptions { call: options, fence }),
+                plain_object,
+            )
         })
     }
 }

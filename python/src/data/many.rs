@@ -79,7 +79,8 @@ fn change(arg: &Bound<'_, PyAny>) -> PyResult<Change> {
     let Ok(kind) = kind.cast::<PyString>() else { return type_error(shape, arg) };
     match (&*kind.to_cow()?, operands) {
         ("put", [key, value]) => {
-            let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
+            let key = convert::bytes("key", key)?;
+            let value = convert::bytes("value", value)?;
             Ok(Change::Put { key, value })
         }
         ("delete", [key]) => Ok(Change::Delete { key: convert::bytes("key", key)? }),

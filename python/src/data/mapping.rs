@@ -1,12 +1,11 @@
 //! `distkv.Client` as a mapping from keys to values. `distkv._client_mapping` adds the other methods.
 
-use kvcore::api::{self, Entry, Limits, Op};
+use kvcore::api::{self, Bytes, Entry, Limits, Op};
 use pyo3::exceptions::{PyKeyError, PyUnicodeEncodeError};
 use pyo3::prelude::*;
 
 use crate::client::{Client, plain_object};
 use crate::convert;
-use crate::coordination::misuse::warn_of_deleting;
 use crate::data::scan::Scan;
 use crate::runtime::errors::guard;
 
@@ -32,7 +31,7 @@ impl Client {
 
     fn __delitem__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<()> {
         match self.delete(py, key, None, None, None)?.is_truthy()? {
-            true => guard(py, || convert::bytes("key", key).map(|key| warn_of_deleting(py, &key))),
+            true => Ok(()),
             false => Err(PyKeyError::new_err(key.clone().unbind())),
         }
     }
@@ -55,8 +54,16 @@ impl Client {
         })
     }
 
-    /// Iterates over the keys in byte order.
+    /// Iterates over the keys in byte order, except those of locks, elections and queues.
     fn __iter__(&self, py: Python<'_>) -> PyResult<Scan> {
-        self.scan(py, None, None, None, false, None, true, "linearizable", "leader", None)
+        self._scan_mapping(py, b"", false, true, None)
+    }
+
+    /// Counts the keys of `_scan_mapping`.
+    fn _count_mapping<'py>(&self, py: Python<'py>, prefix: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let prefix = Bytes::copy_from_slice(prefix);
+            self.call(py, move |client| client.count_mapping(prefix), plain_object)
+        })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, Error, Kind, Op, Pair, Result, ScanOptions};
+use kvcore::api::{self, Bytes, Error, Kind, Op, Pair, Result, ScanOptions};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
@@ -259,6 +259,27 @@ impl Client {
             };
             let connection = self.connection(py)?;
             let scan = py.detach(move || connection.client().scan(options));
+            Ok(Scan::new(self.share(), raise(py, scan)?, keys_only))
+        })
+    }
+
+    /// Scans a prefix, without the keys of locks, elections and queues unless it names them. `limit` applies to each
+    /// range between those.
+    #[pyo3(signature = (prefix, *, reverse=false, keys_only=false, limit=None))]
+    pub fn _scan_mapping(
+        &self,
+        py: Python<'_>,
+        prefix: &[u8],
+        reverse: bool,
+        keys_only: bool,
+        limit: Option<u64>,
+    ) -> PyResult<Scan> {
+        guard(py, || {
+            let prefix = Some(Bytes::copy_from_slice(prefix));
+            let options =
+                ScanOptions { prefix, reverse, keys_only, limit, ..ScanOptions::default() };
+            let connection = self.connection(py)?;
+            let scan = py.detach(move || connection.client().scan_mapping(options));
             Ok(Scan::new(self.share(), raise(py, scan)?, keys_only))
         })
     }

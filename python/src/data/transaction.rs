@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use kvcore::api::{self, Op, Result, ScanOptions};
+use kvcore::api::{self, CommitOptions, Op, Result, ScanOptions};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyBytes;
 
 use crate::client::{Client, object, plain_object};
 use crate::convert::{self, argument};
-use crate::coordination::{job, lock, misuse};
+use crate::coordination::{job, lock};
 use crate::data::{check, expiry, many};
 use crate::runtime::errors::{guard, raise};
 use crate::runtime::handle::{Handle, Resource, get};
@@ -72,6 +72,11 @@ impl Transaction {
             object(py, next.map(|next| Transaction { client, handle: Handle::new(next) }))
         })
     }
+}
+
+/// Passes a conversion error on to the method, which must fail the transaction before it raises.
+fn deferred_amount(by: &Bound<'_, PyAny>) -> PyResult<PyResult<i64>> {
+    Ok(argument::by(by))
 }
 
 #[pymethods]
@@ -165,28 +170,33 @@ impl Transaction {
         keep_ttl: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         guard(py, || {
-            let (key, value) =
-                (self.write_argument("key", key)?, self.write_argument("value", value)?);
+            let key = self.write_argument("key", key)?;
+            let value = self.write_argument("value", value)?;
             let keep_ttl =
                 self.fail_on_error(py, keep_ttl.map_or(Ok(false), argument::keep_ttl))?;
             let expiry = self.fail_on_error(py, expiry::expiry(py, ttl, lease, keep_ttl))?;
-            raise(py, get(py, &self.handle)?.put_with(key, value, expiry))
+            raise(py, get(py, &self.handle)?.put(key, value, expiry))
         })
     }
 
     /// Reads an integer, writes its sum with `by` when the transaction commits, and returns that sum. The key keeps
     /// its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`.
-    #[pyo3(signature = (key, by=1, *, ttl=None, keep_ttl=None))]
+    #[pyo3(
+        signature = (key, by=Ok(1), *, ttl=None, keep_ttl=None),
+        text_signature = "($self, key, by=1, *, ttl=None, keep_ttl=None)"
+    )]
     fn increment<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        #[pyo3(from_py_with = argument::by)] by: i64,
+        #[pyo3(from_py_with = deferred_amount)] by: PyResult<i64>,
         ttl: Option<&Bound<'_, PyAny>>,
-        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: Option<bool>,
+        keep_ttl: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = self.write_argument("key", key)?;
+            let by = self.fail_on_error(py, by)?;
+            let keep_ttl = self.fail_on_error(py, keep_ttl.map(argument::keep_ttl).transpose())?;
             let ttl = self.fail_on_error(py, expiry::ttl_options(ttl, keep_ttl))?;
             self.call(py, move |attempt| attempt.increment(key, by, ttl), plain_object)
         })
@@ -223,8 +233,8 @@ impl Transaction {
         delay: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<String> {
         guard(py, || {
-            let (queue, value) =
-                (self.write_argument("queue", queue)?, self.write_argument("value", value)?);
+            let queue = self.write_argument("queue", queue)?;
+            let value = self.write_argument("value", value)?;
             let delay = self.fail_on_error(py, delay.map_or(Ok(0.0), argument::delay))?;
             let delay = self.fail_on_error(py, convert::seconds(py, "delay", delay))?;
             raise(py, get(py, &self.handle)?.enqueue(queue, value, delay))
@@ -312,22 +322,25 @@ impl Client {
     ///     ... except distkv.ConflictError as conflict:
     ///     ...     conflict.check
     ///     0
-    #[pyo3(signature = (checks, writes, *, fence=misuse::NO_FENCE, timeout=None))]
+    #[pyo3(signature = (checks, writes, *, fence=lock::NO_FENCE, timeout=None))]
     fn commit<'py>(
         &self,
         py: Python<'py>,
         checks: &Bound<'py, PyAny>,
         writes: &Bound<'py, PyAny>,
-        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = lock::given_fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (checks, writes) = (check::checks(checks)?, many::writes(writes)?);
+            let checks = check::checks(checks)?;
+            let (writes, expiries) = many::writes(writes)?.into_iter().unzip();
             let fence = fence.map(lock::fence).transpose()?;
             let options = convert::options(py, timeout)?;
             self.call(
                 py,
-                move |client| client.commit_with(checks, writes, fence, options),
+                move |client| {
+                    client.commit(checks, writes, CommitOptions { call: options, expiries, fence })
+                },
                 |py, results| {
                     let results = results.into_iter().map(|changed| many::changed(py, changed));
                     object(py, results.collect::<PyResult<Vec<_>>>()?)

@@ -3,7 +3,7 @@
 //! The core passes each value to the calling thread, which runs Python's `change`. On a runtime thread, `change` could
 //! block on the GIL, on a lock that the caller holds, or on the store itself.
 
-use kvcore::api::{self, Bytes, CallOptions, Revision, Step};
+use kvcore::api::{self, Bytes, CallOptions, Revision, Step, UpdateOptions};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -29,7 +29,9 @@ fn update(
     if !change.is_callable() {
         return convert::wrong_type("change must be callable", change);
     }
-    let update = py.detach(move || connection.client().begin_update_with(key, ttl, options));
+    let update = py.detach(move || {
+        connection.client().begin_update(key, UpdateOptions { call: options, ttl })
+    });
     let mut new_value = None;
     loop {
         match wait(py, || update.next(new_value.take()))? {
@@ -103,7 +105,9 @@ impl Client {
             let options = convert::options(py, timeout)?;
             let connection = self.connection(py)?;
             let ttl = expiry::ttl_options(ttl, keep_ttl)?;
-            Ok(Update(py.detach(move || connection.client().begin_update_with(key, ttl, options))))
+            Ok(Update(py.detach(move || {
+                connection.client().begin_update(key, UpdateOptions { call: options, ttl })
+            })))
         })
     }
 

@@ -46,7 +46,8 @@ impl Bridges {
         let in_flight = Arc::clone(&op);
         let cancel = Cancel(Box::new(move || in_flight.cancel()));
         future.call_method1(intern!(py, "add_done_callback"), (Bound::new(py, cancel)?,))?;
-        let (completed, owned_future) = (Arc::clone(&op), future.clone().unbind());
+        let completed = Arc::clone(&op);
+        let owned_future = future.clone().unbind();
         op.on_ready(move || {
             bridge.push(Box::new(move |py| {
                 let Some(result) = completed.take() else { return };
@@ -84,7 +85,8 @@ impl Bridge {
     fn new(event_loop: &Bound<'_, PyAny>) -> PyResult<Arc<Bridge>> {
         let py = event_loop.py();
         let receiver = raise(py, Receiver::new())?;
-        let (fd, sender) = (receiver.descriptor(), receiver.sender());
+        let fd = receiver.descriptor();
+        let sender = receiver.sender();
         event_loop
             .call_method1(intern!(py, "add_reader"), (fd, Bound::new(py, Drain(receiver))?))?;
         Ok(Arc::new(Bridge { event_loop: event_loop.clone().unbind(), sender }))

@@ -30,6 +30,9 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         })?;
         let class = classes.bind(py).as_any().get_item(error.kind().code())?;
         let instance = class.call1((error.to_string(),))?;
+        if let Some(reason) = error.reason() {
+            instance.setattr("reason", reason.name())?;
+        }
         if error.kind() == Kind::Conflict {
             instance.setattr("revision", error.revision())?;
             instance.setattr("check", error.failed_check())?;

@@ -79,7 +79,8 @@ impl<'py> Hub<'py> {
     /// A new waiter, and a function with which any thread wakes it.
     fn waiter(&self) -> PyResult<(Bound<'py, PyAny>, impl FnOnce() + Send + use<>)> {
         let waiter = self.waiters.call_method0(intern!(self.waiters.py(), "new_waiter"))?;
-        let (sender, sent) = (self.wakeups.get().receiver.sender(), waiter.clone().unbind());
+        let sender = self.wakeups.get().receiver.sender();
+        let sent = waiter.clone().unbind();
         Ok((waiter, move || sender.send(sent)))
     }
 

@@ -141,7 +141,9 @@ pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Option<Vec<(String, u8
 #[pyfunction]
 pub fn wait_for_logs(py: Python<'_>) -> PyResult<()> {
     guard(py, || {
-        if let Some(logs) = current(|it| it.has_sources().then(|| it.logs.clone())).flatten() {
+        if let Some(logs) =
+            current(|state| state.has_sources().then(|| state.logs.clone())).flatten()
+        {
             set_level(LogLevel::Debug);
             let first = py.detach(|| logs.next());
             current(|subscription| subscription.first = first);
@@ -154,7 +156,7 @@ pub fn wait_for_logs(py: Python<'_>) -> PyResult<()> {
 #[pyfunction]
 pub fn print_logs(py: Python<'_>, also_info: bool) -> PyResult<()> {
     guard(py, || {
-        let Some(logs) = current(|it| it.logs.clone()) else { return Ok(()) };
+        let Some(logs) = current(|state| state.logs.clone()) else { return Ok(()) };
         set_level(if also_info { LogLevel::Info } else { LogLevel::Warn });
         // A forked child could inherit the lock of `stderr()`.
         let mut stderr = File::from(std::io::stderr().as_fd().try_clone_to_owned()?);

@@ -130,7 +130,8 @@ fn run(shared: &Arc<Shared>, filter: fn(&str) -> bool) {
     let config = &shared.config;
     let mut rng = SmallRng::seed_from_u64(7);
     let mut keys = (0u64..).map(|n| format!("{}/{n:010}", config.prefix)).filter(|key| filter(key));
-    let (started, mut issued) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut issued = 0;
     while !shared.stop.load(Ordering::SeqCst) {
         // Latency counts from the scheduled start, to avoid coordinated omission.
         let due = started + Duration::from_secs(issued) / config.rate;
@@ -153,7 +154,8 @@ fn run(shared: &Arc<Shared>, filter: fn(&str) -> bool) {
 fn put(shared: &Arc<Shared>, key: String, due: Instant) {
     let value = value_of(&key, shared.config.value_bytes);
     let put = Arc::new(shared.client.put(Bytes::from(key.clone()), value, CallOptions::default()));
-    let (shared, ready) = (shared.clone(), put.clone());
+    let shared = shared.clone();
+    let ready = put.clone();
     put.on_ready(move || {
         let outcome = ready.take().expect("the put is ready");
         let mut stats = shared.stats.lock();
@@ -170,7 +172,8 @@ fn put(shared: &Arc<Shared>, key: String, due: Instant) {
 
 fn get(shared: &Arc<Shared>, key: String, due: Instant) {
     let get = Arc::new(shared.client.get(Bytes::from(key.clone()), CallOptions::default()));
-    let (shared, ready) = (shared.clone(), get.clone());
+    let shared = shared.clone();
+    let ready = get.clone();
     get.on_ready(move || {
         let outcome = ready.take().expect("the get is ready");
         let mut stats = shared.stats.lock();

@@ -58,7 +58,8 @@ impl Turns {
                 for turn in 0..self.turns + 2 {
                     let weight = if turn < 2 { 0.0 } else { 1.0 / self.turns as f64 };
                     for nth in (0..3).map(|step| (turn + step * (1 + turn % 2)) % 3) {
-                        let (client, options) = (&clusters[nth].0, CallOptions::default);
+                        let client = &clusters[nth].0;
+                        let options = CallOptions::default;
                         let rate = match *name {
                             "puts" => {
                                 rate(turn, |key| client.put(key, vec![7; 256].into(), options()))
@@ -77,7 +78,9 @@ impl Turns {
 
 /// Calls per second in one turn.
 fn rate<T: Send + 'static>(turn: usize, call: impl Fn(Bytes) -> Op<T>) -> f64 {
-    let (started, mut calls, mut count) = (Instant::now(), VecDeque::new(), 0);
+    let started = Instant::now();
+    let mut calls = VecDeque::new();
+    let mut count = 0;
     while started.elapsed() < TURN {
         calls.push_back(call(format!("app/{:08}", (turn * KEYS / 4 + count) % KEYS).into()));
         count += 1;
@@ -91,7 +94,7 @@ fn rate<T: Send + 'static>(turn: usize, call: impl Fn(Bytes) -> Op<T>) -> f64 {
     count as f64 / started.elapsed().as_secs_f64()
 }
 
-/// Starts three nodes, and waits until their leaders are spread evenly.
+/// Starts three nodes with eight partitions, and waits until their leaders are spread evenly.
 pub fn start(
     env: &TestEnv,
     name: &str,
@@ -102,8 +105,9 @@ pub fn start(
     let mut nodes = Vec::<TestNode>::new();
     for nth in 0..3 {
         let join = nodes.first().map(|first| format!("--join={}", first.address));
-        let mut node =
-            env.node(&format!("{name}-{nth}")).with(&[flags, join.as_deref().as_slice()].concat());
+        let mut node = env
+            .node(&format!("{name}-{nth}"))
+            .with(&[flags, &["--partitions=8"], join.as_deref().as_slice()].concat());
         node.program = program.into();
         node.start();
         nodes.push(node);

@@ -109,7 +109,9 @@ impl Writers {
     /// Writes in the background until stopped.
     pub fn start(&self, client: &Client) -> RunningWriters {
         let stop = Arc::new(AtomicBool::new(false));
-        let (this, client, stopped) = (self.clone(), client.clone(), stop.clone());
+        let this = self.clone();
+        let client = client.clone();
+        let stopped = stop.clone();
         let thread = thread::spawn(move || this.run(&client, None, &stopped));
         RunningWriters { stop, thread }
     }
@@ -177,7 +179,8 @@ impl Writers {
             }
             let (key, value) = nth_pair(issued, &mut rng);
             let put = Arc::new(client.put(key.clone().into(), value, options()));
-            let (sender, ready) = (sender.clone(), put.clone());
+            let sender = sender.clone();
+            let ready = put.clone();
             put.on_ready(move || {
                 let outcome = ready.take().expect("the put is ready").map(drop);
                 // The channel has capacity for all writes in flight.

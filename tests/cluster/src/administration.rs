@@ -112,7 +112,7 @@ impl Cluster {
                 started.elapsed().clamp(Duration::from_millis(100), Duration::from_secs(1));
             thread::sleep(interval);
             let status = client.scaling(CallOptions::default()).wait().unwrap();
-            let gone = status.partitions.iter().all(|it| it.partition != partition);
+            let gone = status.partitions.iter().all(|placed| placed.partition != partition);
             if gone && status.splits.is_empty() {
                 Ok(())
             } else {
@@ -133,8 +133,8 @@ impl Cluster {
         self.request(|client| client.rescale(change, CallOptions::default()).wait()).unwrap();
         eventually(timeout, "the new replication factor", || {
             let mut partitions = self.scaling().partitions.into_iter();
-            let other = partitions.find(|it| it.nodes.len() != usize::from(factor));
-            other.map_or(Ok(()), |it| Err(format!("{it:?}")))
+            let other = partitions.find(|placed| placed.nodes.len() != usize::from(factor));
+            other.map_or(Ok(()), |placed| Err(format!("{placed:?}")))
         });
     }
 
@@ -249,9 +249,10 @@ impl Cluster {
 /// Describes an imbalance among the nodes that are up, assuming equal weights.
 fn imbalance(ring: &RingStatus) -> Option<String> {
     let up = ring.nodes.iter().filter(|node| node.state == "up").count();
-    let (partitions, copies) = (usize::from(ring.partitions), usize::from(ring.replication_factor));
-    let (replicas, leaders) =
-        (fair_share(partitions * copies.min(up), up), fair_share(partitions, up));
+    let partitions = usize::from(ring.partitions);
+    let copies = usize::from(ring.replication_factor);
+    let replicas = fair_share(partitions * copies.min(up), up);
+    let leaders = fair_share(partitions, up);
     let unbalanced = |node: &&NodeLoad| match node.state.as_str() {
         "up" => !replicas.contains(&node.replicas) || !leaders.contains(&node.leaders),
         _ => node.replicas + node.leaders > 0,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvcore::api::{Client, ClientOptions};
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 /// A thin client that retries for 30 s.
 ///
@@ -29,7 +29,8 @@ fn connect_with_timeout(timeout: Duration, endpoints: &str) -> kvcore::api::Resu
 
 /// Connects as the root user if the nodes have TLS.
 pub(crate) fn connect_with(endpoints: &str, options: ClientOptions) -> kvcore::api::Result<Client> {
-    Client::connect_with(endpoints, options, crate::tls::credentials(endpoints)).wait()
+    let tls = crate::tls::client_files(endpoints);
+    Client::connect(endpoints, ClientOptions { tls, ..options }).wait()
 }
 
 /// One key for each of that many partitions.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvcore::api::{Bytes, Consistency, Entry, Limits, NodeId, PartitionId, Result};
-use kvcore::client::{Client, RoutingMode};
-use kvcore::rpc::message::{Route, Routes};
-use kvcore::rpc::{Certificates, Identity, Peer, Pool, Security};
-use kvcore::types::{Clock, Entropy, Environment, Freshness};
+use kvcore_client::{AsyncClient, RoutingMode};
+use kvcore_rpc::message::{Route, Routes};
+use kvcore_rpc::{Certificates, Identity, Peer, Pool, Security};
+use kvcore_types::{Clock, Entropy, Environment, Freshness};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::reader::{READ_TIMEOUT, Reader};
-use crate::tls::credentials;
+use crate::tls::client_files;
 
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -22,7 +22,7 @@ pub struct Direct {
     runtime: Runtime,
     pool: Pool,
     peer: Peer,
-    client: Client,
+    client: AsyncClient,
 }
 
 /// The real clocks and randomness.
@@ -36,12 +36,13 @@ impl Direct {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let env = system_env();
         let limits = Limits::default();
-        let tls = runtime.block_on(Certificates::load(&credentials(address).tls, None)).unwrap();
-        let (guard, security) = (runtime.enter(), Security { tls, ..Security::default() });
+        let tls = runtime.block_on(Certificates::load(&client_files(address), None)).unwrap();
+        let guard = runtime.enter();
+        let security = Security { tls, ..Security::default() };
         let pool = Pool::with_security(Identity::default(), None, &limits, env.clone(), security);
         drop(guard);
         let peer = pool.address_peer(address);
-        let client = Client::new(RoutingMode::Here(peer.clone()), limits, env);
+        let client = AsyncClient::new(RoutingMode::Here(peer.clone()), limits, env);
         Direct { runtime, pool, peer, client }
     }
 
@@ -78,7 +79,7 @@ impl Reader for Direct {
         };
         let gets: Vec<_> = keys.into_iter().map(get).collect();
         let found = gets.into_iter().map(|get| self.runtime.block_on(get).unwrap());
-        let entry = |found: kvcore::client::Found| {
+        let entry = |found: kvcore_client::Found| {
             let (value, revision) = found.value?;
             Some(Entry { value, revision, consistency: found.consistency })
         };

@@ -70,7 +70,8 @@ pub fn cpu_time(pid: u32) -> Duration {
 /// If there is no such directory.
 pub fn written(dir: &Path) -> u64 {
     let device = std::fs::metadata(dir).expect("a directory").dev();
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
     let stats = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat"));
     // The unit is 512 bytes, regardless of the device's sector size.
     let sectors = stats.ok().and_then(|stats| stats.split_whitespace().nth(6)?.parse::<u64>().ok());

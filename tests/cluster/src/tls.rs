@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use kvcore::api::{Credentials, TlsConfig};
+use kvcore::api::TlsConfig;
 use parking_lot::Mutex;
 
 use crate::cli::distkv;
@@ -41,11 +41,9 @@ impl Authority {
     }
 }
 
-/// The credentials for the cluster at these comma-separated addresses.
-pub(crate) fn credentials(endpoints: &str) -> Credentials {
-    let (secured, mut credentials) = (SECURED.lock(), Credentials::default());
-    if let Some(dir) = endpoints.split(',').find_map(|address| secured.get(address)) {
-        credentials.tls = TlsConfig::in_dir(dir);
-    }
-    credentials
+/// The TLS files for the cluster at these comma-separated addresses.
+pub(crate) fn client_files(endpoints: &str) -> TlsConfig {
+    let secured = SECURED.lock();
+    let dir = endpoints.split(',').find_map(|address| secured.get(address));
+    dir.map(TlsConfig::in_dir).unwrap_or_default()
 }

@@ -122,8 +122,7 @@ pub enum CoordinationOp {
     },
     Retry {
         handle: String,
-        #[serde(default)]
-        delay_ms: u64,
+        delay_ms: Option<u64>,
     },
     ReleaseJob {
         handle: String,
@@ -204,9 +203,9 @@ impl Handles {
         job: fn(&Job) -> T,
     ) -> Result<T> {
         self.lease(name)
-            .map(|it| lease(&it))
-            .or_else(|_| self.lock(name).map(|it| lock(&it)))
-            .or_else(|_| self.job(name).map(|it| job(&it)))
+            .map(|handle| lease(&handle))
+            .or_else(|_| self.lock(name).map(|handle| lock(&handle)))
+            .or_else(|_| self.job(name).map(|handle| job(&handle)))
     }
 
     /// The value of an optional argument `fence`.
@@ -401,7 +400,7 @@ impl CoordinationOp {
                     // Only the raw API can express this invalid combination.
                     (key, prefix) => {
                         let mut options = raw::WatchOptions::default();
-                        [options.key, options.prefix] = [key, prefix].map(|it| Some(it?.0));
+                        [options.key, options.prefix] = [key, prefix].map(|given| Some(given?.0));
                         return Ok(Call::start(db.raw().watch(options), |_| value(())));
                     }
                 };
@@ -421,8 +420,11 @@ impl CoordinationOp {
                 }
             }
             Self::Ack { handle } => Call::start(handles.job(&handle)?.ack(), value),
-            Self::Retry { handle, delay_ms } => {
+            Self::Retry { handle, delay_ms: Some(delay_ms) } => {
                 Call::start(handles.job(&handle)?.retry(ms(delay_ms)), value)
+            }
+            Self::Retry { handle, delay_ms: None } => {
+                Call::start(handles.job(&handle)?.fail(""), value)
             }
             Self::ReleaseJob { handle } => Call::start(handles.job(&handle)?.release(), value),
             Self::FailJob { handle, error } => {

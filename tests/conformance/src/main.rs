@@ -38,7 +38,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let (mut passed, mut failed) = (0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
     for (name, script) in &scripts {
         for mode in Mode::ALL.into_iter().filter(|mode| script.modes.contains(mode)) {
             match test_env::run(script, mode) {

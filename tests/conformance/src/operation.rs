@@ -224,7 +224,9 @@ impl ClientOp {
                     .with(prefer.map(Into::into), Scan::prefer)
                     .ms(timeout_ms, Scan::timeout);
                 let pairs = scan.into_iter().take(take.unwrap_or(usize::MAX));
-                let pairs = pairs.map(move |it| it.map(|it| pair(&it.key, &it.value, keys_only)));
+                let pairs = pairs.map(move |result| {
+                    result.map(|entry| pair(&entry.key, &entry.value, keys_only))
+                });
                 Call::blocking(|| pairs.collect::<Result<_>>().map(Outcome::Value))
             }
             ClientOp::Update { key, append, ttl_ms, keep_ttl, timeout_ms } => {
@@ -310,7 +312,8 @@ pub fn client_of(db: &Db, mode: Mode) -> Result<Call> {
 }
 
 fn connect(endpoints: &str, timeout_ms: Option<u64>) -> Call {
-    let builder = distkv::builder().ms(timeout_ms, |it, timeout| it.set("timeout", timeout));
+    let builder =
+        distkv::builder().ms(timeout_ms, |builder, timeout| builder.set("timeout", timeout));
     Call::start(builder.connect(endpoints), |db| Ok(Outcome::Client(db)))
 }
 
@@ -335,8 +338,9 @@ pub fn milli(fraction: f64) -> u32 {
 
 pub fn rescale(factor: Option<u8>, auto_split: Option<bool>, split_size: Option<u64>) -> Rescale {
     let mut change = Rescale::default();
-    (change.replication_factor, change.auto_split, change.split_size) =
-        (factor, auto_split, split_size);
+    change.replication_factor = factor;
+    change.auto_split = auto_split;
+    change.split_size = split_size;
     change
 }
 

@@ -17,6 +17,7 @@ pub struct Settings {
     join: Option<Vec<String>>,
     bootstrap: Option<bool>,
     ephemeral: Option<bool>,
+    in_memory: Option<bool>,
     bootstrap_expect: Option<u32>,
     feature_level: Option<u32>,
     partitions: Option<u32>,
@@ -47,6 +48,7 @@ impl Settings {
             .with(self.join, Builder::join)
             .with(self.ephemeral, Builder::ephemeral)
             .with(self.bootstrap_expect, Builder::bootstrap_expect)
+            .with(self.in_memory, named("in_memory"))
             .with(self.bootstrap, named("bootstrap"))
             .with(self.feature_level, named("feature_level"))
             .with(self.partitions, named("partitions"))

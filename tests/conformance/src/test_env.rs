@@ -128,7 +128,8 @@ impl TestEnv {
 
     /// Begins the call of a step.
     fn call(&mut self, step: &Step, arguments: Value) -> Result<Call, String> {
-        let (mode, handles) = (self.mode, self.handles.clone());
+        let mode = self.mode;
+        let handles = self.handles.clone();
         match step.call.as_str() {
             "open" | "connect" | "write" => {
                 let operation: GlobalOp = parse_operation(&step.call, arguments)?;
@@ -164,22 +165,22 @@ impl TestEnv {
             }
             _ => match (self.nodes.get(&step.on), self.clients.get(&step.on)) {
                 (Some(node), _) => {
-                    let (operation, node): (NodeOp, _) =
-                        (parse_operation(&step.call, arguments)?, node.clone());
+                    let operation: NodeOp = parse_operation(&step.call, arguments)?;
+                    let node = node.clone();
                     self.start_in_context(step, move || {
                         operation.begin(&node, mode).unwrap_or_else(failed_call)
                     })
                 }
                 (None, Some(client)) if declared::NAMES.contains(&step.call.as_str()) => {
-                    let (operation, client): (Declared, _) =
-                        (parse_operation(&step.call, arguments)?, client.clone());
+                    let operation: Declared = parse_operation(&step.call, arguments)?;
+                    let client = client.clone();
                     self.start_in_context(step, move || {
                         operation.begin(&client.admin()).unwrap_or_else(failed_call)
                     })
                 }
                 (None, Some(client)) => {
-                    let (operation, client): (ClientOp, _) =
-                        (parse_operation(&step.call, arguments)?, client.clone());
+                    let operation: ClientOp = parse_operation(&step.call, arguments)?;
+                    let client = client.clone();
                     self.start_in_context(step, move || operation.begin(&client))
                 }
                 (None, None) => Err(unknown(&step.on)),

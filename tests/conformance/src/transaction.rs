@@ -13,7 +13,7 @@ use crate::coordination::Handles;
 use crate::operation::{changed, pair, values};
 use crate::value::{Data, bytes_json};
 
-/// The operations of a client that need feature level 3.
+/// The operations of a client for transactions.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
 pub enum TransactionOp {
@@ -148,7 +148,8 @@ impl TransactionOp {
                 Call::start(checks.into_iter().fold(commit, add_check), changed)
             }
             TransactionOp::Transact { body, timeout_ms } => {
-                let (db, handles) = (db.clone(), handles.clone());
+                let db = db.clone();
+                let handles = handles.clone();
                 Call::blocking(move || transact(&db, &handles, &body, timeout_ms))
             }
         })
@@ -172,7 +173,8 @@ fn transact(
 ) -> Result<Outcome> {
     let attempts = AtomicU32::new(0);
     let call = db.try_transact(async |tx| {
-        let (first, mut reads) = (attempts.fetch_add(1, Ordering::Relaxed) == 0, Vec::new());
+        let first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
+        let mut reads = Vec::new();
         for action in body {
             action.0.run(db, handles, &tx, first, &mut reads).await?;
         }
@@ -201,7 +203,9 @@ impl Action {
             Action::GetMany(keys) => reads.push(values(&tx.get_many(keys).await?)),
             Action::Scan(range) => {
                 let pairs = range.scan(tx).await?;
-                reads.push(pairs.iter().map(|it| pair(&it.0, &it.1, range.keys_only)).collect());
+                reads.push(
+                    pairs.iter().map(|entry| pair(&entry.0, &entry.1, range.keys_only)).collect(),
+                );
             }
             Action::Put(key, value) => tx.put(key, value).await?,
             Action::Delete(key) => tx.delete(key).await?,

@@ -53,7 +53,8 @@ pub fn abi(input: &[u8]) {
     }
     handles.free_all();
     let client = client();
-    let (key, mut value) = (distkv_slice { data: b"alive".as_ptr(), len: 5 }, ptr::null_mut());
+    let key = distkv_slice { data: b"alive".as_ptr(), len: 5 };
+    let mut value = ptr::null_mut();
     let mut found = false;
     assert_eq!(code(distkv_client_put(client, key, key, ptr::null(), ptr::null_mut())), DISTKV_OK);
     let got = distkv_client_get(
@@ -84,7 +85,8 @@ fn node() -> *mut distkv_node {
     if !running.is_null() {
         return running;
     }
-    let (options, mut node) = (distkv_options_new(), ptr::null_mut());
+    let options = distkv_options_new();
+    let mut node = ptr::null_mut();
     assert_eq!(code(distkv_options_set_partitions(options, 2)), DISTKV_OK);
     assert_eq!(code(distkv_node_open_v(DISTKV_API_VERSION, options, &raw mut node)), DISTKV_OK);
     distkv_options_free(options);
@@ -169,9 +171,12 @@ impl Handles {
     }
 
     fn change(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (key, value) = (slice(input), slice(input));
-        let (mut revision, mut existed) = (7, true);
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let key = slice(input);
+        let value = slice(input);
+        let mut revision = 7;
+        let mut existed = true;
         let error = match input.byte() % 6 {
             0 => distkv_client_put(client, key, value, options, &raw mut revision),
             1 => {
@@ -191,7 +196,8 @@ impl Handles {
             3 => return self.futures.push(distkv_client_put_async(client, key, value, options)),
             4 => return self.futures.push(distkv_client_delete_async(client, key, options)),
             _ => {
-                let (change, release) = (change(input), Some(noop_callback as extern "C" fn(_)));
+                let change = change(input);
+                let release = Some(noop_callback as extern "C" fn(_));
                 let none = ptr::null_mut();
                 let future =
                     distkv_client_update_async(client, key, change, release, none, options);
@@ -203,21 +209,26 @@ impl Handles {
     }
 
     fn read(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let key = slice(input);
         if input.flag() {
             return self.futures.push(distkv_client_get_async(client, key, options));
         }
-        let (mut found, mut value, mut revision) = (true, ptr::null_mut(), 7);
-        let (found_ptr, value_ptr, revision_ptr) =
-            (&raw mut found, &raw mut value, &raw mut revision);
+        let mut found = true;
+        let mut value = ptr::null_mut();
+        let mut revision = 7;
+        let found_ptr = &raw mut found;
+        let value_ptr = &raw mut value;
+        let revision_ptr = &raw mut revision;
         let error = distkv_client_get(client, key, options, found_ptr, value_ptr, revision_ptr);
         assert!(error.is_null() || (!found && revision == 0));
         keep(&mut self.values, value, error);
     }
 
     fn read_many(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let keys = Keys::new(input);
         if input.flag() {
             let future = distkv_client_get_many_async(client, keys.first(), keys.count, options);
@@ -229,8 +240,10 @@ impl Handles {
     }
 
     fn change_many(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (batch, mut answers) = (pick(&self.batches, input), ptr::null_mut());
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let batch = pick(&self.batches, input);
+        let mut answers = ptr::null_mut();
         let error = match input.byte() % 7 {
             0 => return self.batches.push(distkv_batch_new()),
             1 => distkv_batch_put(batch, slice(input), slice(input)),
@@ -239,7 +252,8 @@ impl Handles {
             4 => return self.futures.push(distkv_client_batch_async(client, batch, options)),
             variant => {
                 let keys = Keys::new(input);
-                let (first, count) = (keys.first(), keys.count);
+                let first = keys.first();
+                let count = keys.count;
                 let values = if input.flag() { ptr::null() } else { first };
                 if variant == 5 {
                     let future =
@@ -253,15 +267,19 @@ impl Handles {
     }
 
     fn scan(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let scan = pick(&self.scans, input);
         match input.byte() % 5 {
             0 => create(&mut self.scans, |out| distkv_client_scan(client, options, out)),
             1 => {
-                let (mut found, mut revision) = (true, 7);
+                let mut found = true;
+                let mut revision = 7;
                 let empty = distkv_slice { data: ptr::null(), len: 0 };
-                let (mut key, mut value) = (empty, empty);
-                let (key_ptr, value_ptr) = (&raw mut key, &raw mut value);
+                let mut key = empty;
+                let mut value = empty;
+                let key_ptr = &raw mut key;
+                let value_ptr = &raw mut value;
                 let error =
                     distkv_scan_next(scan, &raw mut found, key_ptr, value_ptr, &raw mut revision);
                 assert!(error.is_null() || (!found && key.len == 0 && value.len == 0));
@@ -275,7 +293,8 @@ impl Handles {
 
     /// Calls the result accessors, also with out-of-range indexes.
     fn inspect_results(&self, input: &mut Input<'_>) {
-        let (answers, at) = (pick(&self.answers, input), input.number() as usize);
+        let answers = pick(&self.answers, input);
+        let at = input.number() as usize;
         let in_range = at < distkv_answers_len(answers);
         code(distkv_answers_error(answers, at));
         assert!(in_range || distkv_answers_key(answers, at).len == 0);
@@ -290,7 +309,8 @@ impl Handles {
     }
 
     fn wait(&mut self, input: &mut Input<'_>) {
-        let (future, mut ready) = (pick(&self.futures, input), true);
+        let future = pick(&self.futures, input);
+        let mut ready = true;
         match input.byte() % 5 {
             0 => distkv_future_cancel(future),
             1 => drop(distkv_future_is_ready(future)),
@@ -303,13 +323,16 @@ impl Handles {
     /// Takes a future's result, which may be of another type, pending or already taken.
     fn take_result(&mut self, input: &mut Input<'_>) {
         let future = pick(&self.futures, input);
-        let (mut found, mut value, mut revision) = (true, ptr::null_mut(), 7);
+        let mut found = true;
+        let mut value = ptr::null_mut();
+        let mut revision = 7;
         match input.byte() % 8 {
             0 => drop(code(distkv_future_error(future))),
             1 => drop(code(distkv_future_get_revision(future, &raw mut revision))),
             2 => drop(code(distkv_future_get_existed(future, &raw mut found))),
             3 => {
-                let (found, revision) = (&raw mut found, &raw mut revision);
+                let found = &raw mut found;
+                let revision = &raw mut revision;
                 let error = distkv_future_get_value(future, found, &raw mut value, revision);
                 keep(&mut self.values, value, error);
             }
@@ -321,8 +344,10 @@ impl Handles {
     }
 
     fn query_cluster(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (with, without) = (text(input), text(input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let with = text(input);
+        let without = text(input);
         let [with, without] =
             [&with, &without].map(|text| text.as_ref().map_or(ptr::null(), |text| text.as_ptr()));
         let mut json = ptr::null_mut();
@@ -343,13 +368,15 @@ impl Handles {
     }
 
     fn administer(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let name = text(input);
         let mut id = name.as_ref().map_or(ptr::null(), |text| text.as_ptr());
         if input.flag() {
             assert_eq!(code(distkv_node_id(node(), &raw mut id)), DISTKV_OK);
         }
-        let (number, mut json) = (input.number() as u32, ptr::null_mut());
+        let number = input.number() as u32;
+        let mut json = ptr::null_mut();
         let error = match input.byte() % 8 {
             0 => distkv_client_leave(client, id, options),
             1 => distkv_client_remove(client, id, input.flag(), options),

@@ -46,8 +46,10 @@ impl Handles {
     }
 
     fn expire(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (key, number) = (slice(input), input.number());
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let key = slice(input);
+        let number = input.number();
         let error = match input.byte() % 8 {
             0 => distkv_options_set_ttl_ms(options, number),
             1 => distkv_options_set_lease(options, number),
@@ -62,7 +64,8 @@ impl Handles {
     }
 
     fn lease(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let mut lease = ptr::null_mut();
         let created = code(distkv_client_lease(client, input.number(), options, &raw mut lease));
         let id = distkv_lease_id(lease);
@@ -84,8 +87,11 @@ impl Handles {
     }
 
     fn lock(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (name, ttl_ms, mut lock) = (slice(input), input.number(), ptr::null_mut());
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let name = slice(input);
+        let ttl_ms = input.number();
+        let mut lock = ptr::null_mut();
         let wait_ms = u32::from(input.byte() % 32) + 1;
         code(match input.byte() % 3 {
             0 => distkv_client_lock(client, name, ttl_ms, wait_ms, &raw mut lock),
@@ -107,8 +113,10 @@ impl Handles {
     }
 
     fn queue(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
-        let (name, mut job) = (slice(input), ptr::null_mut());
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
+        let name = slice(input);
+        let mut job = ptr::null_mut();
         let delay_ms = if input.flag() { input.number() } else { 0 };
         code(distkv_client_enqueue(client, name, slice(input), delay_ms, options, ptr::null_mut()));
         code(distkv_options_set_max_attempts(options, input.byte().into()));
@@ -133,13 +141,14 @@ impl Handles {
                 6 => distkv_job_release_async(job),
                 7 => distkv_job_fail_async(
                     job,
-                    text(input).as_ref().map_or(ptr::null(), |it| it.as_ptr()),
+                    text(input).as_ref().map_or(ptr::null(), |reason| reason.as_ptr()),
                 ),
                 8 => distkv_client_requeue_dead_jobs_async(client, name, options),
                 9 => distkv_client_queues_json_async(client, options),
                 10 => {
                     let values = Keys::new(input);
-                    let (first, count) = (values.first(), values.count);
+                    let first = values.first();
+                    let count = values.count;
                     distkv_client_enqueue_many_async(client, name, first, count, delay_ms, options)
                 }
                 11 => distkv_client_enqueue_once_async(
@@ -158,11 +167,13 @@ impl Handles {
     }
 
     fn work(&mut self, name: distkv_slice, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         code(distkv_options_set_concurrency(options, (input.byte() % 4).into()));
         code(distkv_options_set_time_limit_ms(options, input.number()));
         code(distkv_options_set_stop_timeout_ms(options, input.number()));
-        let (queues, count) = ([name, slice(input)], usize::from(input.byte() % 3));
+        let queues = [name, slice(input)];
+        let count = usize::from(input.byte() % 3);
         let stop = if input.flag() { distkv_worker_stop } else { distkv_worker_stop_now };
         let worker = distkv_worker_new();
         let shared = AtomicPtr::new(worker);
@@ -171,14 +182,16 @@ impl Handles {
                 std::thread::sleep(Duration::from_millis(5));
                 stop(shared.into_inner());
             });
-            let (first, none) = (queues.as_ptr(), ptr::null_mut());
+            let first = queues.as_ptr();
+            let none = ptr::null_mut();
             code(distkv_worker_run(worker, client, first, count, options, Some(handle_job), none));
         });
         distkv_worker_free(worker);
     }
 
     fn watch(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let mut watch = ptr::null_mut();
         code(match input.byte() % 6 {
             0 => distkv_options_set_key(options, slice(input)),

@@ -12,7 +12,8 @@ use crate::arguments::{Keys, slice};
 
 impl Handles {
     pub(super) fn transact(&mut self, input: &mut Input<'_>) {
-        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let client = pick(&self.clients, input);
+        let options = pick(&self.options, input);
         let future = match input.byte() % 5 {
             0 => {
                 distkv_client_increment_async(client, slice(input), input.number() as i64, options)
@@ -20,7 +21,8 @@ impl Handles {
             1 => distkv_client_count_async(client, slice(input), options),
             2 => {
                 // Blocking, so that it cannot delete the key of the final liveness check.
-                let (prefix, all) = (slice(input), input.flag());
+                let prefix = slice(input);
+                let all = input.flag();
                 code(distkv_client_delete_prefix(client, prefix, all, options, ptr::null_mut()));
                 return;
             }
@@ -47,7 +49,8 @@ impl Handles {
 
     /// One call on a transaction, which may be null or have ended.
     fn use_transaction(&mut self, transaction: *mut distkv_transaction, input: &mut Input<'_>) {
-        let (mut answers, mut next) = (ptr::null_mut(), ptr::null_mut());
+        let mut answers = ptr::null_mut();
+        let mut next = ptr::null_mut();
         let error = match input.byte() % 7 {
             0 => return self.futures.push(distkv_transaction_get_async(transaction, slice(input))),
             1 => {

@@ -2,9 +2,8 @@
 
 /// Each parser must return.
 pub fn archive(input: &[u8]) {
-    kvcore::archive::parse_any(input);
-    // A relative time may warn of its unit.
-    if let Some(text) = str::from_utf8(input).ok().filter(|text| !text.contains('M')) {
+    kvcore_archive::parse_any(input);
+    if let Ok(text) = str::from_utf8(input) {
         kvcore::api::parse_time(text);
     }
 }

@@ -4,11 +4,11 @@ use std::io::{self, Cursor, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvcore::backup::{
+use kvcore_archive::backup::{
     BackupInfo, Block, Destination, Header, Reader, Record, Source, Totals, Writer,
 };
-use kvcore::types::config::ClusterConfig;
-use kvcore::types::{Kind, Result};
+use kvcore_types::config::ClusterConfig;
+use kvcore_types::{Kind, Result};
 use parking_lot::Mutex;
 
 use crate::Input;
@@ -22,7 +22,8 @@ const REVISION: u64 = 1 << 32;
 /// be rejected after truncation, extension or a bit flip. The first byte selects how the file is built.
 pub fn backup(input: &[u8]) {
     let mut input = Input::new(input);
-    let (mode, corruption) = (input.byte(), input.number());
+    let mode = input.byte();
+    let corruption = input.number();
     let file = match mode % 4 {
         0 => return records(input.rest()),
         1 => input.rest().to_vec(),
@@ -55,9 +56,11 @@ fn records(encoded: &[u8]) {
 
 /// Frames of any kind and payload, with valid checksums.
 fn framed(mut input: Input) -> Vec<u8> {
-    let (mut file, mut checksum) = (START.to_vec(), crc32c::crc32c(START));
+    let mut file = START.to_vec();
+    let mut checksum = crc32c::crc32c(START);
     while !input.is_empty() {
-        let (kind, payload) = (input.byte(), input.bytes());
+        let kind = input.byte();
+        let payload = input.bytes();
         let frame = [&[kind][..], &(payload.len() as u32).to_le_bytes(), payload].concat();
         checksum = crc32c::crc32c_append(checksum, &frame);
         file.extend(frame.into_iter().chain(checksum.to_le_bytes()));
@@ -80,9 +83,12 @@ fn written(mut input: Input) -> Vec<u8> {
         salvaged: input.flag(),
         tls: false,
         access: Vec::new(),
+        runtime_settings: Default::default(),
+        with_locks: false,
     };
     writer.begin(header).unwrap();
-    let (mut expected, mut valid) = (Vec::new(), true);
+    let mut expected = Vec::new();
+    let mut valid = true;
     while !input.is_empty() {
         let step = input.byte() % 3;
         valid &= step == 0;
@@ -106,10 +112,13 @@ fn written(mut input: Input) -> Vec<u8> {
 
 /// Also appends its records to `all`.
 fn valid_block(input: &mut Input, all: &mut Vec<u8>) -> Block {
-    let (mut encoded, mut totals) = (Vec::new(), Totals::default());
+    let mut encoded = Vec::new();
+    let mut totals = Totals::default();
     for _ in 0..input.byte() % 4 {
-        let (key, value) = ([b"k", input.bytes()].concat(), input.bytes());
-        let (revision, ttl_ms) = (input.number().clamp(1, REVISION), input.byte().into());
+        let key = [b"k", input.bytes()].concat();
+        let value = input.bytes();
+        let revision = input.number().clamp(1, REVISION);
+        let ttl_ms = input.byte().into();
         Record { key: &key, value, revision, ttl_ms }.encode(&mut encoded).unwrap();
         totals.keys += 1;
         totals.bytes += (key.len() + value.len()) as u64;
@@ -128,7 +137,9 @@ fn read(file: &[u8]) -> Result<(BackupInfo, Vec<u8>)> {
     let reader = Reader::open(Source::Stream(Box::new(Cursor::new(file.to_vec()))))?;
     let revision = reader.header().revision;
     assert!(reader.header().restored_revision(0, 0).unwrap() > revision);
-    let (mut encoded, mut keys, mut bytes) = (Vec::new(), 0, 0);
+    let mut encoded = Vec::new();
+    let mut keys = 0;
+    let mut bytes = 0;
     let (info, _) = reader.read_all(&mut |records, _| {
         for record in records {
             assert!((1..=revision).contains(&record.revision), "{record:?}");

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kvcore::api::{Location, Settings};
-use kvcore::types::config::{
+use kvcore_types::config::{
     Founding, NodeConfig, Retune, StorageConfig, Timers, Tuning, check_address,
 };
-use kvcore::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
+use kvcore_types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
 use crate::Input;
 
@@ -82,7 +82,8 @@ fn node(input: &mut Input<'_>) -> NodeConfig {
             }
             7 => config.timers.heartbeat = duration(input),
             8 => {
-                let (election_min, election_max) = (duration(input), duration(input));
+                let election_min = duration(input);
+                let election_max = duration(input);
                 config.timers = Timers { election_min, election_max, ..config.timers };
             }
             9 => {

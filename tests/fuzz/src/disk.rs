@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvcore::wal::disk::{Disk, DiskFile};
+use kvcore_storage::wal::disk::{Disk, DiskFile};
 use parking_lot::Mutex;
 
 /// The files by name.

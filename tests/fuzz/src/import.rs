@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use distkv_standalone::fuzzing::{Format, Record, dump, load};
-use kvcore::types::Kind;
+use kvcore_types::Kind;
 
 use crate::Input;
 

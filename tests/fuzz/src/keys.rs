@@ -1,8 +1,8 @@
 //! Fuzzes the storage engine's key encoding.
 
 use bytes::Bytes;
-use kvcore::engine::{Batch, Engine, Family, MemoryEngine, keys};
-use kvcore::types::{GroupId, SessionId};
+use kvcore_storage::engine::{Batch, Engine, Family, MemoryEngine, keys};
+use kvcore_types::{GroupId, SessionId};
 
 use crate::Input;
 
@@ -10,7 +10,8 @@ use crate::Input;
 pub fn keys(input: &[u8]) {
     let mut input = Input::new(input);
     let groups = [input.number(), input.number()].map(|number| GroupId::from_number(number as u32));
-    let (one, other) = (input.bytes(), input.bytes());
+    let one = input.bytes();
+    let other = input.bytes();
     if let [Some(group), Some(neighbour)] = groups {
         let stored = Bytes::from(keys::data(group, one));
         assert_eq!(keys::user_key(&stored).unwrap(), one);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use bytes::Bytes;
-use kvcore::types::{Kind, Result};
-use kvcore::wal::{Done, Log, Options, Position, Record, State, Tag, Wal, inspect_on};
+use kvcore_storage::wal::{Done, Log, Options, Position, Record, State, Tag, Wal, inspect_on};
+use kvcore_types::{Kind, Result};
 
 use crate::Input;
 use crate::disk::MemoryDisk;

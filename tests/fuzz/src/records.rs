@@ -1,10 +1,10 @@
 //! Fuzzes the decoding of log entries, engine records and watch cursors.
 
 use bytes::Bytes;
-use kvcore::client::rewrite_cursor;
-use kvcore::metadata::{Change, Decision, State};
-use kvcore::types::{Kind, Result};
-use kvcore::{partition, raft};
+use kvcore_client::rewrite_cursor;
+use kvcore_state::metadata::{Change, Decision, State};
+use kvcore_state::partition;
+use kvcore_types::{Kind, Result};
 
 type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
@@ -26,7 +26,8 @@ const CURSOR: [Rewrite; 1] = [|bytes| {
 pub fn records(input: &[u8]) {
     let Some((which, bytes)) = input.split_first() else { return };
     let all =
-        [&METADATA[..], &raft::fuzzing::RECORDS, &partition::fuzzing::RECORDS, &CURSOR].concat();
+        [&METADATA[..], &kvcore_raft::fuzzing::RECORDS, &partition::fuzzing::RECORDS, &CURSOR]
+            .concat();
     let rewrite = all.get(usize::from(*which) % all.len()).unwrap();
     match rewrite(bytes) {
         Ok(written) => assert_eq!(rewrite(&written).unwrap(), written),

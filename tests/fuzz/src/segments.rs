@@ -60,7 +60,8 @@ impl SegmentBuilder<'_> {
     }
 
     fn record(&mut self, action: u8, input: &mut Input<'_>) {
-        let (kind, group) = (input.byte(), input.byte());
+        let kind = input.byte();
+        let group = input.byte();
         let group = if group == u8::MAX { u32::MAX } else { u32::from(group) };
         let term = input.number();
         // Indexes must mostly be consecutive for the log to be valid.
@@ -115,8 +116,8 @@ impl SegmentBuilder<'_> {
 
     /// Flips bits of one byte, or truncates the segment.
     fn corrupt(&mut self, input: &mut Input<'_>) {
-        let (bits, at) =
-            (input.byte(), usize::from(input.byte()) * 256 + usize::from(input.byte()));
+        let bits = input.byte();
+        let at = usize::from(input.byte()) * 256 + usize::from(input.byte());
         match bits {
             0 => self.bytes.truncate(at),
             _ => self.bytes.get_mut(at).into_iter().for_each(|byte| *byte ^= bits),

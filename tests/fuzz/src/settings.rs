@@ -11,7 +11,8 @@ use crate::arguments::{address, slice, text};
 /// Calls one setter, selected by the input.
 pub fn set(options: *mut distkv_options, input: &mut Input<'_>) -> *mut distkv_error {
     let which = input.byte() % 33;
-    let (address, text) = (address(input), text(input));
+    let address = address(input);
+    let text = text(input);
     let text = text.as_ref().map_or(std::ptr::null(), |text| text.as_ptr());
     let number = input.number();
     match which {

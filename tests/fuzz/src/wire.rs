@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvcore::metadata::{Change, Decision};
-use kvcore::raft;
-use kvcore::rpc::message::{
+use kvcore_rpc::message::{
     Execute, Executed, Frame, Packet, Ping, Pong, Reply, Request, executed, frame, read_result,
     reply, request,
 };
-use kvcore::rpc::{Answer, Caller, Handler, Identity, convert, fuzzing};
-use kvcore::types::{ClusterId, Command, Epoch, Error, Kind, NodeId, Outcome, Result};
+use kvcore_rpc::{Answer, Caller, Handler, Identity, convert, fuzzing};
+use kvcore_state::metadata::{Change, Decision};
+use kvcore_types::{ClusterId, Command, Epoch, Error, Kind, NodeId, Outcome, Result};
 
 /// The wall clock, in milliseconds since 1970.
 const NOW: u64 = 1_800_000_000_000;
@@ -40,6 +39,7 @@ pub fn wire(input: &[u8]) {
                 let error = convert::error(failure);
                 let again = convert::error(convert::failure(&error));
                 assert_eq!((again.kind(), again.revision()), (error.kind(), error.revision()));
+                assert_eq!(again.reason(), error.reason());
             }
             _ => {}
         }
@@ -109,7 +109,7 @@ fn decode_request(request: request::Body) -> Result<()> {
         request::Body::Join(join) => {
             convert::required(convert::node_id(join.node), "node").map(drop)
         }
-        request => raft::fuzzing::read(request),
+        request => kvcore_raft::fuzzing::read(request),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Runs each target on its corpus and a few thousand mutations. `FUZZ_SEED` sets the seed.
+//! Runs each target on its corpus and a few thousand mutations. The seed is fixed, so that a run can be repeated;
+//! `FUZZ_SEED` sets another, and `make fuzz` searches for new inputs.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "test helpers may panic")]
 #![allow(clippy::print_stdout, reason = "prints the inputs and the seed")]
 
@@ -16,7 +17,7 @@ const DEPTH: usize = 8;
 fn seed() -> u64 {
     match var("FUZZ_SEED") {
         Ok(seed) => seed.parse().unwrap(),
-        Err(VarError::NotPresent) => rand::random(),
+        Err(VarError::NotPresent) => 1,
         Err(error) => panic!("FUZZ_SEED: {error}"),
     }
 }

@@ -167,7 +167,8 @@ fn serves(slots: &[NodeSlot]) -> Result<(), String> {
     let clients: Vec<_> = slots.iter().filter_map(|slot| client(slot).ok()).collect();
     for target in 0..PARTITIONS.into() {
         let key = key_in(target, "stopped");
-        if !clients.iter().any(|it| it.increment(key.clone(), 1, options()).wait().is_ok()) {
+        if !clients.iter().any(|client| client.increment(key.clone(), 1, options()).wait().is_ok())
+        {
             return Err(format!("partition {target} serves through no node"));
         }
     }

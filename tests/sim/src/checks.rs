@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use cluster::{Call, check};
 use kvcore::api::Bytes;
-use kvcore::engine::{Engine, Family, SingleFileEngine, View, keys};
-use kvcore::metadata::{self, State};
-use kvcore::node::RingStatus;
-use kvcore::types::{GroupId, NodeId, PartitionId};
+use kvcore_node::RingStatus;
+use kvcore_state::metadata::{self, State};
+use kvcore_storage::engine::{Engine, Family, SingleFileEngine, View, keys};
+use kvcore_types::{GroupId, NodeId, PartitionId};
 
 use crate::clients::HistoryEntry;
 use crate::machine::HostId;
@@ -63,8 +63,8 @@ pub fn exactly_once(
             _ => entry.revision.is_some(),
         };
         let unknown = |entry: &&&HistoryEntry| entry.operation.returned.is_none();
-        let (acknowledged, unknown) =
-            (entries.iter().filter(applied).count(), entries.iter().filter(unknown).count());
+        let acknowledged = entries.iter().filter(applied).count();
+        let unknown = entries.iter().filter(unknown).count();
         let max = if exact && partition == PLAIN_PARTITION {
             (acknowledged + unknown) as u64
         } else {
@@ -85,7 +85,8 @@ fn ordered(partition: usize, entries: &[&HistoryEntry]) -> Result<(), String> {
     let mut done = started.clone();
     started.sort_by_key(|entry| entry.operation.invoked);
     done.sort_by_key(|entry| entry.operation.returned);
-    let (mut done, mut before) = (done.into_iter().peekable(), 0);
+    let mut done = done.into_iter().peekable();
+    let mut before = 0;
     for entry in started {
         while let Some(earlier) =
             done.next_if(|earlier| earlier.operation.returned < Some(entry.operation.invoked))
@@ -144,7 +145,8 @@ fn check_replica_id(
     stored: Option<&[u8]>,
 ) -> Result<bool, String> {
     let id = |bytes: &[u8]| bytes.try_into().map_or(u64::MAX, u64::from_le_bytes);
-    let (stored, expected) = (stored.map(id), state.hosted(partition, node).map(|id| id.0));
+    let stored = stored.map(id);
+    let expected = state.hosted(partition, node).map(|id| id.0);
     let incoming = state.moves.get(&partition).is_some_and(|step| step.adds_replica_on(node));
     match expected {
         // Leftovers of a removed replica are harmless and are deleted eventually.
@@ -216,10 +218,10 @@ mod tests {
     use std::time::Duration;
 
     use cluster::Operation;
-    use kvcore::metadata::Move;
-    use kvcore::node::NodeLoad;
-    use kvcore::placement::{Replica, Table};
-    use kvcore::types::ReplicaId;
+    use kvcore_node::NodeLoad;
+    use kvcore_state::metadata::Move;
+    use kvcore_state::placement::{Replica, Table};
+    use kvcore_types::ReplicaId;
 
     use super::*;
     use crate::nodes::PARTITIONS;
@@ -268,7 +270,8 @@ mod tests {
 
     #[test]
     fn rejects_a_stale_replica_id() {
-        let (partition, node) = (PartitionId(0), NodeId(7));
+        let partition = PartitionId(0);
+        let node = NodeId(7);
         let mut state = State::default();
         state.table.clone_from(&Table::empty(1));
         let placed = state.table.assignment_mut(partition).unwrap();
@@ -299,7 +302,8 @@ mod tests {
             applied: applied.into(),
             pairs: vec![("key".into(), value.into())],
         };
-        let [first, second] = [held(1, "20", "new"), held(2, "20", "new")];
+        let first = held(1, "20", "new");
+        let second = held(2, "20", "new");
         let behind = held(3, "19", "old");
         assert_eq!(compare(&[first.clone(), second.clone(), behind]), Ok(1));
         assert!(compare(&[first, second, held(3, "20", "old")]).is_err());

@@ -64,12 +64,14 @@ pub struct Callers {
 impl Callers {
     /// Starts `count` threads, each with its own client.
     pub fn start(count: u64, endpoints: &[String], seed: u64, scaling: Scaling) -> Callers {
-        let (stopped, next) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(1)));
+        let stopped = Arc::new(AtomicBool::new(false));
+        let next = Arc::new(AtomicU64::new(1));
         let threads = (0..count).map(|number| {
             let mut endpoints = endpoints.to_vec();
             let offset = number as usize % endpoints.len();
             endpoints.rotate_left(offset);
-            let (stopped, next) = (stopped.clone(), next.clone());
+            let stopped = stopped.clone();
+            let next = next.clone();
             let random = SmallRng::seed_from_u64(seed ^ (number + 1));
             let large = if seed.is_multiple_of(3) { LARGE_VALUE_BYTES } else { 0 };
             thread::spawn(move || {
@@ -124,7 +126,8 @@ pub fn with_timeout(timeout: Duration) -> CallOptions {
 
 /// Reads all pages of a scan.
 pub fn scan_all(client: &Client, options: ScanOptions) -> Result<Vec<Pair>> {
-    let (scan, mut pairs) = (client.scan(options)?, Vec::new());
+    let scan = client.scan(options)?;
+    let mut pairs = Vec::new();
     while let page = scan.next().wait()?
         && !page.is_empty()
     {
@@ -162,7 +165,8 @@ impl Caller {
         thread::sleep(PAUSE.mul_f64(self.random.random()));
         let round = sleep_if_idle();
         if round != self.round {
-            (self.round, self.keys) = (round, keys(round));
+            self.round = round;
+            self.keys = keys(round);
             self.last_seen.clear();
         }
         let partition = self.random.random_range(0..self.keys.len());
@@ -191,8 +195,9 @@ impl Caller {
             15..20 => {
                 let found = self.client.get_many(self.keys[partition].clone(), options).wait();
                 let page = found.and_then(|found| {
-                    let numbers =
-                        found.into_iter().map(|it| Ok(it?.map_or(0, |it| number(&it.value))));
+                    let numbers = found
+                        .into_iter()
+                        .map(|result| Ok(result?.map_or(0, |entry| number(&entry.value))));
                     Ok((Call::Page(numbers.collect::<Result<Vec<_>>>()?.try_into().unwrap()), None))
                 });
                 self.record(partition, invoked, page, None);

@@ -15,7 +15,7 @@ use crate::caches::Caches;
 use crate::clients::{Callers, connect};
 use crate::machine::{self, HostId, Link};
 use crate::nodes::{NodeSlot, address};
-use crate::scaling::Scaling;
+use crate::scaling::{Batches, Scaling};
 use crate::scenario::{RECOVERY_TIMEOUT, SeedReport, final_reads, node_healthy, wait, wait_until};
 use crate::{Options, checks};
 
@@ -65,11 +65,13 @@ struct Service {
 
 /// Runs the scenario of one seed.
 pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
-    let (ephemeral, random) = (seed % 2 == 1, SmallRng::seed_from_u64(seed));
-    let (zoned, auto) = (seed.is_multiple_of(5), seed.is_multiple_of(3));
+    let ephemeral = seed % 2 == 1;
+    let random = SmallRng::seed_from_u64(seed);
+    let zoned = seed.is_multiple_of(5);
+    let auto = seed.is_multiple_of(3);
     let mut service =
         Service { running: Vec::new(), stopping: Vec::new(), ephemeral, zoned, auto, random };
-    let mut caches = options.local_reads.then(|| Caches::new(seed, false, !auto));
+    let mut caches = options.local_reads.then(|| Caches::new(seed, false));
     service.add(3);
     service.ready()?;
     let endpoints = Vec::from_iter((1..=HOSTS).map(address));
@@ -77,10 +79,15 @@ pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
     // No instance starts after the last old one of an ordinary deploy exits, and the default timeout is long.
     let timeout = Retune { dead_node_timeout_ms: Some(40_000), ..Retune::default() };
     wait(RECOVERY_TIMEOUT, || {
-        client.tune(timeout, CallOptions::default()).wait().map(drop).map_err(|it| it.to_string())
+        client
+            .tune(timeout, CallOptions::default())
+            .wait()
+            .map(drop)
+            .map_err(|error| error.to_string())
     })?;
     let scaling = Scaling { automatic: false, few_replicas: false, keeps_plain: true };
     let callers = Callers::start(2, &endpoints, seed, scaling);
+    let batches = auto.then(|| Batches::start(&endpoints, seed));
     caches.iter_mut().for_each(|caches| caches.start(&endpoints));
     let events = Vec::from_iter(FOR_ALL.iter().chain(FOR_EPHEMERAL.iter().filter(|_| ephemeral)));
     let mut history = Vec::new();
@@ -94,7 +101,7 @@ pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
         *report.faults.entry(name.into()).or_default() += 1;
         if auto && (2..EVENTS).contains(&nth) {
             let split = || client.split(PartitionId(nth as u16 - 2), CallOptions::default()).wait();
-            wait(RECOVERY_TIMEOUT, || split().map_err(|it| it.to_string()))?;
+            wait(RECOVERY_TIMEOUT, || split().map_err(|error| error.to_string()))?;
         }
         let outcome = event(&mut service).and_then(|()| service.recover(&client));
         outcome.map_err(|reason| format!("{history:?}: {reason}"))?;
@@ -106,6 +113,7 @@ pub fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Outcome {
         other => Err(format!("{history:?}: a dead member remains: {other:?}")),
     })?;
     caches.map_or(Ok(()), |caches| caches.join(&mut report.faults))?;
+    batches.map(Batches::join).transpose()?;
     let mut operations = callers.join();
     let last = final_reads(&client, &mut operations)?;
     report.operations = operations.len();
@@ -125,7 +133,7 @@ impl Service {
     fn hosts(&self) -> Vec<HostId> {
         self.running
             .iter()
-            .chain(self.stopping.iter().map(|it| &it.0))
+            .chain(self.stopping.iter().map(|stopping| &stopping.0))
             .map(NodeSlot::host)
             .collect()
     }
@@ -148,7 +156,8 @@ impl Service {
         let all = [&self.hosts(), hosts, later].concat();
         for host in hosts {
             let mut slot = NodeSlot::new(*host, None);
-            (slot.ephemeral, slot.bootstrap_expect) = (self.ephemeral, Some(3));
+            slot.ephemeral = self.ephemeral;
+            slot.bootstrap_expect = Some(3);
             slot.zone = self.zoned.then(|| (host % 3).to_string());
             slot.auto = self.auto;
             slot.start(&all);
@@ -268,7 +277,8 @@ impl Service {
 
     /// SIGTERM, and SIGKILL at any point of the shutdown. The disk stays.
     fn restart(&mut self) -> Outcome {
-        let (nth, hosts) = (self.random.random_range(0..3), self.hosts());
+        let nth = self.random.random_range(0..3);
+        let hosts = self.hosts();
         self.running[nth].close();
         self.pause();
         self.running[nth].kill();
@@ -374,7 +384,9 @@ impl Service {
     fn delete_all(&mut self) -> Outcome {
         wait_until(RECOVERY_TIMEOUT, "a dead member remains", || {
             let client = self.running[0].node().and_then(|node| node.client().ok());
-            client.is_some_and(|it| it.members().wait().is_ok_and(|members| members.len() == 3))
+            client.is_some_and(|client| {
+                client.members().wait().is_ok_and(|members| members.len() == 3)
+            })
         })?;
         let free = self.free();
         self.add_on(&free[..3], &free[3..6]);

@@ -152,7 +152,8 @@ impl FaultInjector {
         let kinds =
             KINDS.into_iter().filter(|_| random.random_bool(share)).filter(allowed).collect();
         let interval = MIN_INTERVAL..random.random_range(MAX_INTERVAL);
-        let (repairs, counts) = (Vec::new(), BTreeMap::new());
+        let repairs = Vec::new();
+        let counts = BTreeMap::new();
         FaultInjector {
             random,
             client,
@@ -169,7 +170,8 @@ impl FaultInjector {
     /// Injects faults for `span`.
     pub fn run(&mut self, slots: &mut [NodeSlot], span: Duration) {
         let end = machine::elapsed() + span;
-        let (mut interval, mut first) = (self.interval.clone(), Some(Kind::Split));
+        let mut interval = self.interval.clone();
+        let mut first = Some(Kind::Split);
         while machine::elapsed() < end {
             thread::sleep(self.draw(&interval));
             // Commits are short, so a fault at a random time would rarely interrupt one. A fault that is meant to
@@ -205,7 +207,8 @@ impl FaultInjector {
     /// Requests a split, and usually fails one of its nodes at a random point of a random stage.
     fn split(&mut self, slots: &mut [NodeSlot]) -> Option<()> {
         let partitions = self.client.scaling(CallOptions::default()).wait().ok()?.partitions;
-        let allowed = partitions.into_iter().filter(|it| self.scaling.may_split(it.root.into()));
+        let allowed =
+            partitions.into_iter().filter(|placed| self.scaling.may_split(placed.root.into()));
         let chosen = allowed.choose(&mut self.random)?;
         self.client.split(PartitionId(chosen.partition), CallOptions::default()).wait().ok()?;
         let Some(stage) = STAGES.get(self.random.random_range(0..=STAGES.len())) else {
@@ -228,7 +231,7 @@ impl FaultInjector {
         }
         thread::sleep(self.draw(&(Duration::ZERO..STAGE_DURATION)));
         let holds = |slot: &usize| {
-            slots[*slot].node().is_some_and(|it| chosen.nodes.contains(&it.id().to_string()))
+            slots[*slot].node().is_some_and(|node| chosen.nodes.contains(&node.id().to_string()))
         };
         let kind = DURING_SPLITS.into_iter().choose(&mut self.random)?;
         if let Some(number) = (0..slots.len()).filter(holds).choose(&mut self.random)
@@ -416,7 +419,8 @@ impl FaultInjector {
             }
             Kind::Split => self.split(slots).map(|()| None),
             Kind::ReplicationFactor => {
-                let (mut change, min) = (Rescale::default(), if self.scaling.few_replicas { 1 } else { 3 });
+                let mut change = Rescale::default();
+                let min = if self.scaling.few_replicas { 1 } else { 3 };
                 change.replication_factor = Some(self.random.random_range(min..=min + 2));
                 self.client.rescale(change, CallOptions::default()).wait().ok().map(|_| None)
             }

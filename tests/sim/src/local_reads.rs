@@ -22,6 +22,8 @@ const KEY: Bytes = Bytes::from_static(b"local");
 /// The timeout of a call, and the longest pause between two.
 const CALL_TIMEOUT: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(20);
+/// The writers per node in a scale-in.
+const WRITERS: usize = 4;
 /// The longest that a failed holder may delay writes.
 const MAX_DELAY: Duration = Duration::from_secs(1);
 
@@ -30,6 +32,8 @@ enum Fault {
     Pause,
     HungDisk,
     Isolation,
+    /// Nothing fails.
+    ScaleIn,
     /// The holder is also isolated during the following ones.
     Transfer,
     LeaderRestart,
@@ -51,14 +55,18 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
     let mut slots = [1, 2, 3].map(|host| NodeSlot::new(host, None));
     for slot in &mut slots {
-        (slot.bootstrap_expect, slot.auto) = (Some(3), true);
+        slot.bootstrap_expect = Some(3);
+        slot.auto = true;
         slot.start(&[1, 2, 3]);
     }
-    // These two change the cluster permanently.
-    let last = if seed.is_multiple_of(2) { Fault::LeaderRestart } else { Fault::Removal };
+    // These change the cluster permanently.
+    let last = [Fault::LeaderRestart, Fault::ScaleIn, Fault::Removal][seed as usize % 3];
     for fault in [Fault::Transfer, Fault::Pause, Fault::HungDisk, Fault::Isolation, last] {
         let history = Arc::new(History::default());
-        let result = run(fault, &mut slots, &history, &mut random);
+        let result = match fault {
+            Fault::ScaleIn => scale_in(&slots, &history),
+            _ => run(fault, &mut slots, &history, &mut random),
+        };
         history.stopped.store(true, SeqCst);
         if history.stale.load(SeqCst) {
             return Err(format!("{fault:?}: a local read was stale"));
@@ -84,8 +92,10 @@ fn run(
     repeat(&slots[holder], history, random.random(), read);
     wait_until(RECOVERY_TIMEOUT, "no lease", || history.local.load(SeqCst) > 5)?;
     thread::sleep(random.random_range(Duration::ZERO..10 * PAUSE));
-    let (host, node) = (slots[holder].host(), slots[other].node().unwrap());
-    let (admin, follows) = (node.client().unwrap(), leader_of(slots) == Some(leader));
+    let host = slots[holder].host();
+    let node = slots[other].node().unwrap();
+    let admin = node.client().unwrap();
+    let follows = leader_of(slots) == Some(leader);
     match fault {
         Fault::Transfer => {
             drop(admin.transfer(PartitionId(0), node.id(), CallOptions::default()).wait());
@@ -107,7 +117,7 @@ fn run(
             // A starting node would wait for a member that is cut off.
             thread::sleep(CALL_TIMEOUT);
         }
-        Fault::Pause | Fault::HungDisk | Fault::Isolation => {}
+        Fault::Pause | Fault::HungDisk | Fault::Isolation | Fault::ScaleIn => {}
     }
     match fault {
         Fault::Pause => machine::pause(host),
@@ -129,6 +139,51 @@ fn run(
     }
 }
 
+/// Goes from three replicas to two and then to one, while every node reads and writes. The last change needs no
+/// follower's acknowledgement, and the pause before it lets the remaining follower get a lease again.
+///
+/// A read can be stale only for the few milliseconds that the removed replica lasts, and only if that is not already
+/// waiting for another write of the key. So the writers never pause, and each has a key of its own.
+fn scale_in(slots: &[NodeSlot; 3], history: &Arc<History>) -> Result<(), String> {
+    wait_healthy(slots)?;
+    for (writer, slot) in slots.iter().cycle().take(WRITERS * slots.len()).enumerate() {
+        let node = slot.node().unwrap();
+        let key = Bytes::from(format!("writer/{writer}"));
+        let history = history.clone();
+        machine::spawn_on(slot.host(), move || {
+            let client = node.client().unwrap();
+            while !history.stopped.load(SeqCst) {
+                write_and_read_back(&client, &key, &history);
+            }
+        });
+    }
+    let admin = slots[0].node().unwrap().client().unwrap();
+    for replicas in [2, 1] {
+        thread::sleep(MAX_DELAY);
+        let mut change = Rescale::default();
+        change.replication_factor = Some(replicas);
+        admin.rescale(change, CallOptions::default()).wait().map_err(|error| error.to_string())?;
+        wait_until(RECOVERY_TIMEOUT, "a replica is not removed", || {
+            let scaling = admin.scaling(CallOptions::default()).wait();
+            scaling.is_ok_and(|scaling| scaling.partitions[0].nodes.len() == usize::from(replicas))
+        })?;
+    }
+    thread::sleep(MAX_DELAY);
+    Ok(())
+}
+
+fn write_and_read_back(client: &Client, key: &Bytes, history: &History) {
+    let Ok(written) = client.put(key.clone(), Bytes::new(), options()).wait() else {
+        return thread::sleep(PAUSE);
+    };
+    let get = client.get(key.clone(), options());
+    let immediate = get.is_ready();
+    if let Ok(entry) = get.wait() {
+        history.local.fetch_add(immediate.into(), SeqCst);
+        history.stale.fetch_or(entry.is_none_or(|entry| entry.revision < written), SeqCst);
+    }
+}
+
 fn isolate(host: HostId) {
     for peer in (1..=3).filter(|peer| *peer != host) {
         machine::link(host, peer, Link::cut());
@@ -143,9 +198,11 @@ fn leader_of(slots: &[NodeSlot]) -> Option<usize> {
 
 /// Makes calls in a node's own process.
 fn repeat(slot: &NodeSlot, history: &Arc<History>, seed: u64, call: fn(&Client, &History)) {
-    let (node, history) = (slot.node().unwrap(), history.clone());
+    let node = slot.node().unwrap();
+    let history = history.clone();
     machine::spawn_on(slot.host(), move || {
-        let (client, mut random) = (node.client().unwrap(), SmallRng::seed_from_u64(seed));
+        let client = node.client().unwrap();
+        let mut random = SmallRng::seed_from_u64(seed);
         while !history.stopped.load(SeqCst) {
             call(&client, &history);
             thread::sleep(random.random_range(Duration::ZERO..PAUSE));

@@ -8,6 +8,7 @@
 #![allow(clippy::indexing_slicing, clippy::print_stdout, missing_docs)]
 
 mod approved_stops;
+mod archive;
 mod backups;
 mod caches;
 mod checks;
@@ -54,6 +55,9 @@ pub struct Options {
     /// Instances are replaced by deploys, in place of the usual faults.
     #[arg(long)]
     deploys: bool,
+    /// A service with an archive stops, is lost and returns, while its object store has faults.
+    #[arg(long, conflicts_with_all = ["deploys", "mixed_timeouts", "local_reads"])]
+    archive: bool,
     /// Each start of a node draws its own election timeout.
     #[arg(long)]
     mixed_timeouts: bool,
@@ -63,7 +67,7 @@ pub struct Options {
     /// The hosts that may run nodes. Above 7, all but two start before the faults, and partitions split by themselves.
     #[arg(long, default_value_t = scenario::HOSTS, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(7..=scenario::MAX_HOSTS as u64))]
     hosts: usize,
-    /// Injects a bug that some seed must detect: a variant of `kvcore::types::Bug`.
+    /// Injects a bug that some seed must detect: a variant of `kvcore_types::Bug`.
     #[arg(long, alias = "plant")]
     inject: Option<String>,
     /// Writes each step of a seed to this file, for comparison with another run.
@@ -78,7 +82,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let Some(seed) = options.seed else { return runs::run(&options) };
-    machine::reexec_deterministically(options.inject.as_deref());
+    machine::reexec_deterministically(options.inject.as_deref(), &archive::variables());
     // In another thread: a thread's first hash map draws random keys, and this thread's must come from the seed.
     std::thread::spawn(init_logging).join().unwrap();
     panic::set_hook(Box::new(|info| {

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, Consistency, Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers,
+    Bytes, Consistency, Error, Founding, Kind, Node, NodeConfig, StorageConfig, Timers,
 };
-use kvcore::types::Token;
+use kvcore_types::Token;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -148,15 +148,16 @@ impl NodeSlot {
             timers: Timers::new(None, election).unwrap(),
             ..NodeConfig::default()
         };
-        let mut config = NodeOptions::from(config);
-        (config.ephemeral, config.auto_partitions) = (self.ephemeral, self.auto);
+        let mut config = config;
+        config.allow_plaintext = true;
+        config.ephemeral = self.ephemeral;
         config.local_reads = LOCAL_READS.load(Ordering::Relaxed) && !self.host.is_multiple_of(4);
         config.bootstrap_expect =
             self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
         *self.state() = NodeState::Starting;
         let state = self.state.clone();
         machine::spawn_on(self.host, move || {
-            let exit_error = match Node::start_with(config).wait() {
+            let exit_error = match Node::start(config).wait() {
                 Ok(node) => {
                     *state.lock().unwrap() = NodeState::Up(node.clone());
                     crate::caches::read_in(&node);
@@ -226,7 +227,8 @@ impl NodeSlot {
 
     /// Starts a drain, after which the node counts as down although it was never closed. Does not wait.
     pub fn drain(&self) {
-        let (state, node) = (self.state.clone(), self.node());
+        let state = self.state.clone();
+        let node = self.node();
         machine::spawn_on(self.host, move || {
             let drained = node.map_or(Ok(()), |node| node.drain().wait());
             let exited = NodeState::Exited(drained.err());
@@ -236,7 +238,8 @@ impl NodeSlot {
 
     /// Starts a graceful shutdown. Does not wait.
     pub fn close(&self) {
-        let (state, node) = (self.state.clone(), self.node());
+        let state = self.state.clone();
+        let node = self.node();
         machine::spawn_on(self.host, move || {
             let closed = node.map_or(Ok(()), |node| node.close());
             let before =

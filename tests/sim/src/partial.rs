@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use kvcore::api::{Bytes, CallOptions, Kind, PartitionId};
-use kvcore::types::Layout;
+use kvcore_types::Layout;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -25,7 +25,7 @@ pub fn check(seed: u64, slots: &[NodeSlot], limit: Duration) -> Result<(), Strin
     let status =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
     let mut layout = Layout::new(status.roots);
-    status.partitions.iter().for_each(|it| layout.add(PartitionId(it.partition)));
+    status.partitions.iter().for_each(|placed| layout.add(PartitionId(placed.partition)));
     let key_of = |partition| {
         let mut keys = (0..).map(|nth| Bytes::from(format!("partial {nth}")));
         keys.find(|key| layout.holds(PartitionId(partition), key)).unwrap()

@@ -26,7 +26,8 @@ pub struct Retries {
 
 impl Retries {
     pub fn start(endpoints: &[String]) -> Retries {
-        let (stopped, endpoints) = (Arc::new(AtomicBool::new(false)), endpoints.join(","));
+        let stopped = Arc::new(AtomicBool::new(false));
+        let endpoints = endpoints.join(",");
         let stop = stopped.clone();
         Retries { stopped, writer: thread::spawn(move || write(&connect(&endpoints), &stop)) }
     }
@@ -54,7 +55,10 @@ fn write(client: &Client, stopped: &AtomicBool) -> Result<u64, String> {
         }));
         for (root, put) in puts.into_iter().enumerate() {
             match put.wait() {
-                Ok(revision) => (keys[root].1, acknowledged) = (revision, acknowledged + 1),
+                Ok(revision) => {
+                    keys[root].1 = revision;
+                    acknowledged += 1;
+                }
                 // It may still apply, so the key's revision is unknown.
                 Err(error) if is_expected(&error) => keys[root] = unused(root),
                 Err(error) => return Err(format!("the only writer of a key failed: {error}")),

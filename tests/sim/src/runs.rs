@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::Options;
 use crate::machine;
 use crate::scenario::SeedReport;
-use crate::{deploys, faults};
+use crate::{archive, deploys, faults};
 
 /// Seconds of real time that a seed may take for each host, and the exit code of `timeout` after that.
 const SECONDS_PER_HOST: usize = 90;
@@ -29,7 +29,8 @@ pub fn run(options: &Options) -> ExitCode {
     repeated.retain(|seed| injected.is_none() && seeds.contains(seed));
     let second_runs = repeated.into_iter().rev().map(|seed| (seed, true));
     let queue = Mutex::new(second_runs.chain(seeds.map(|seed| (seed, false))));
-    let (summary, repeats) = (Mutex::new(Summary::default()), Mutex::new(BTreeMap::new()));
+    let summary = Mutex::new(Summary::default());
+    let repeats = Mutex::new(BTreeMap::new());
     let processors = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         for _ in 0..processors {
@@ -76,6 +77,7 @@ fn run_in_subprocess(
     command.arg("--hosts").arg(options.hosts.to_string());
     command.args(options.quiet.then_some("--quiet"));
     command.args(options.deploys.then_some("--deploys"));
+    command.args(options.archive.then_some("--archive"));
     command.args(options.local_reads.then_some("--local-reads"));
     command.args(options.mixed_timeouts.then_some("--mixed-timeouts"));
     if let Some(bug) = injected {
@@ -141,10 +143,11 @@ impl Summary {
             let mixed = if options.mixed_timeouts { " MIXED=1" } else { "" };
             let deploys = if options.deploys { " DEPLOYS=1" } else { "" };
             let local = if options.local_reads { " LOCAL=1" } else { "" };
+            let archive = if options.archive { " ARCHIVE=1" } else { "" };
             match &options.inject {
                 None => {
                     println!(
-                        "seed {seed}: {violation}\n  replay: make sim SEED={seed} HOSTS={}{mixed}{deploys}{local}\n",
+                        "seed {seed}: {violation}\n  replay: make sim SEED={seed} HOSTS={}{mixed}{deploys}{local}{archive}\n",
                         options.hosts
                     )
                 }
@@ -174,11 +177,15 @@ impl Summary {
         if !self.failed.is_empty() {
             return Err(format!("failed: {:?}", self.failed));
         }
-        if self.compared == 0 || self.identified == 0 {
+        // With an archive, a stop leaves a single replica.
+        if !options.archive && (self.compared == 0 || self.identified == 0) {
             return Err("no two replicas had the same applied index: nothing was compared".into());
         }
-        let names: Vec<_> =
-            if options.deploys { deploys::names() } else { faults::names().collect() };
+        let names: Vec<_> = match options {
+            Options { archive: true, .. } => archive::names(),
+            Options { deploys: true, .. } => deploys::names(),
+            _ => faults::names().collect(),
+        };
         let missed: Vec<String> =
             names.into_iter().filter(|kind| !self.faults.contains_key(kind)).collect();
         match options.quiet || options.seeds < FULL_COVERAGE_SEEDS || missed.is_empty() {

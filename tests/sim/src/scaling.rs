@@ -42,11 +42,16 @@ impl Scaling {
     pub fn configure(self, client: &Client) -> Result<(), String> {
         let mut change = Rescale::default();
         change.auto_split = Some(self.automatic);
-        client.rescale(change, CallOptions::default()).wait().map(drop).map_err(|it| it.to_string())
+        client
+            .rescale(change, CallOptions::default())
+            .wait()
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 
-/// One client sets or deletes the same keys in each batch, and another reads them together. They start in one partition.
+/// One client sets or deletes the same keys in each batch, and another reads them together. In even seeds, they
+/// start in one partition.
 pub struct Batches {
     stopped: Arc<AtomicBool>,
     writer: JoinHandle<()>,
@@ -57,8 +62,13 @@ impl Batches {
     pub fn start(endpoints: &[String], seed: u64) -> Batches {
         let names = (0..).map(|nth| Bytes::from(format!("batch {nth}")));
         let root = seed as usize % PLAIN_PARTITION;
-        let keys: Vec<Bytes> = names.filter(|key| partition(key) == root).take(KEYS).collect();
-        let (stopped, endpoints) = (Arc::new(AtomicBool::new(false)), endpoints.join(","));
+        let is_wanted = |key: &Bytes| match seed.is_multiple_of(2) {
+            true => partition(key) == root,
+            false => partition(key) != PLAIN_PARTITION,
+        };
+        let keys: Vec<Bytes> = names.filter(is_wanted).take(KEYS).collect();
+        let stopped = Arc::new(AtomicBool::new(false));
+        let endpoints = endpoints.join(",");
         let shared = (stopped.clone(), keys, endpoints);
         let (stop, keys, endpoints) = shared.clone();
         let writer = thread::spawn(move || write(&connect(&endpoints), &keys, &stop));
@@ -92,9 +102,8 @@ fn write(client: &Client, keys: &[Bytes], stopped: &AtomicBool) {
             0 => Change::Delete { key },
             _ => Change::Put { key, value: round.to_string().into() },
         });
-        for result in client.batch(changes.collect(), CallOptions::default()).wait().unwrap() {
-            assert!(result.as_ref().err().is_none_or(is_expected), "a batch failed: {result:?}");
-        }
+        let result = client.batch(changes.collect(), CallOptions::default()).wait();
+        assert!(result.as_ref().err().is_none_or(is_expected), "a batch failed: {result:?}");
     }
 }
 
@@ -102,11 +111,11 @@ fn read(client: &Client, keys: &[Bytes], stopped: &AtomicBool) -> Result<u64, St
     let mut checked = 0;
     // A little faster than the writer, so that the two overlap in every phase.
     while pause_and_continue(stopped, PAUSE.mul_f32(0.9)) {
-        let found = client.get_many(keys.to_vec(), CallOptions::default()).wait().unwrap();
-        match found.into_iter().collect::<Result<Vec<_>, _>>() {
+        let found = client.get_many(keys.to_vec(), CallOptions::default()).wait();
+        match found.and_then(|found| found.into_iter().collect::<Result<Vec<_>, _>>()) {
             Ok(entries) => {
                 let rounds = Vec::from_iter(
-                    entries.iter().map(|it| it.as_ref().map(|it| number(&it.value))),
+                    entries.iter().map(|entry| entry.as_ref().map(|entry| number(&entry.value))),
                 );
                 if rounds.iter().any(|round| *round != rounds[0]) {
                     return Err(format!("a read saw a part of a batch: {rounds:?}"));

@@ -21,7 +21,7 @@ use crate::nodes::{LOCAL_READS, NodeSlot, PARTITIONS, address, occupied_hosts};
 use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
-use crate::{approved_stops, checks, deploys, local_reads, partial, sustained};
+use crate::{approved_stops, archive, checks, deploys, local_reads, partial, sustained};
 
 const FAULT_PERIOD: Duration = Duration::from_secs(30);
 /// How long the cluster may take to become healthy after all faults are repaired.
@@ -64,7 +64,11 @@ pub fn run_seed(seed: u64, options: &Options) -> SeedReport {
     }
     LOCAL_READS.store(options.local_reads, Ordering::Relaxed);
     let mut report = SeedReport::default();
-    let run = if options.deploys { deploys::run } else { run };
+    let run = match options {
+        Options { archive: true, .. } => archive::run,
+        Options { deploys: true, .. } => deploys::run,
+        _ => run,
+    };
     report.violation = run(seed, options, &mut report).err();
     report.simulated = machine::elapsed();
     report.trace = format!("{:016x}", machine::trace());
@@ -82,7 +86,7 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     let mut slots: Vec<NodeSlot> = (1..=options.hosts)
         .map(|host| NodeSlot::new(host, options.mixed_timeouts.then_some(seed)))
         .collect();
-    let mut caches = options.local_reads.then(|| Caches::new(seed, false, true));
+    let mut caches = options.local_reads.then(|| Caches::new(seed, false));
     let hosts: Vec<HostId> = slots.iter().map(NodeSlot::host).collect();
     for slot in &mut slots[..3] {
         slot.bootstrap_expect = Some(3);
@@ -171,7 +175,8 @@ fn run(seed: u64, options: &Options, report: &mut SeedReport) -> Result<(), Stri
     checks::linearizable(&history)?;
     let layout =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
-    let split = |root: usize| layout.partitions.iter().all(|it| usize::from(it.partition) != root);
+    let split =
+        |root: usize| layout.partitions.iter().all(|placed| usize::from(placed.partition) != root);
     checks::exactly_once(&history, &last, scaling.keeps_plain, &split)?;
     *report.faults.entry("(completed splits)".into()).or_default() +=
         (layout.partitions.len() - usize::from(PARTITIONS)) as u64;
@@ -238,7 +243,9 @@ pub fn cluster_healthy(slots: &[NodeSlot], client: &Client) -> Result<(), String
     let scaling =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
     let copies = usize::from(scaling.settings.replication_factor);
-    if !scaling.splits.is_empty() || scaling.partitions.iter().any(|it| it.nodes.len() > copies) {
+    if !scaling.splits.is_empty()
+        || scaling.partitions.iter().any(|placed| placed.nodes.len() > copies)
+    {
         return Err(format!("{scaling:?}"));
     }
     checks::balanced(&client.ring().wait().map_err(|error| error.to_string())?)?;

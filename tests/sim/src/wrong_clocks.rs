@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{Bytes, Client, Error, Transaction};
+use kvcore::api::{Bytes, Client, Error, Expiry, Transaction};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -36,7 +36,9 @@ const EXCHANGE: Duration = Duration::from_secs(2);
 pub fn check(seed: u64, slots: &[NodeSlot]) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(seed.rotate_left(17));
     let mut error = || *ERRORS.choose(&mut random).unwrap();
-    let (ahead, behind, jump) = (error(), -error(), error());
+    let ahead = error();
+    let behind = -error();
+    let jump = error();
     wait_healthy(slots)?;
     for seconds in [ahead, behind] {
         machine::set_wall_clock(CLIENTS, seconds);
@@ -61,7 +63,8 @@ fn spawn_embedded<T: Send + 'static>(
     slot: &NodeSlot,
     task: impl FnOnce(Client) -> Result<T, String> + Send + 'static,
 ) -> Receiver<Result<T, String>> {
-    let (handle, (send, result)) = (slot.handle(), mpsc::channel());
+    let handle = slot.handle();
+    let (send, result) = mpsc::channel();
     machine::spawn_on(slot.host(), move || {
         let client = handle.node().and_then(|node| node.client().ok());
         drop(send.send(client.ok_or("the node is down".into()).and_then(task)));
@@ -91,12 +94,12 @@ impl BusyKey {
             let read = transaction.get(self.key.clone()).wait()?;
             let count: u64 = read.map_or(0, |text| str::from_utf8(&text).unwrap().parse().unwrap());
             thread::sleep(BODY_DURATION);
-            transaction.put(self.key.clone(), (count + 1).to_string().into())
+            transaction.put(self.key.clone(), (count + 1).to_string().into(), Expiry::Never)
         };
         while self.should_continue() {
             client
                 .transact(add, with_timeout(TRANSACTION_TIMEOUT))
-                .map_err(|it| format!("client {nth}: {it}"))?;
+                .map_err(|error| format!("client {nth}: {error}"))?;
             self.commits[nth].fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
@@ -122,7 +125,8 @@ fn busy_key(slots: &[NodeSlot], competitor: &NodeSlot, name: i64) -> Result<(), 
         writes: AtomicU64::default(),
         deadline: machine::elapsed() + TRANSACTION_TIMEOUT,
     });
-    let (first, second) = (busy.clone(), busy.clone());
+    let first = busy.clone();
+    let second = busy.clone();
     let others = [
         spawn_embedded(competitor, move |client| first.write(&client)),
         spawn_embedded(competitor, move |client| second.transact(&client, 1)),
@@ -143,7 +147,7 @@ fn failover(slots: &[NodeSlot], jump: i64) -> Result<(), String> {
     let options = || with_timeout(FAILOVER_TIMEOUT);
     let add = |key: Bytes| {
         move |client: Client| {
-            client.increment(key, 1, options()).wait().map_err(|it| it.to_string())
+            client.increment(key, 1, options()).wait().map_err(|error| error.to_string())
         }
     };
     slots.iter().for_each(|slot| machine::set_wall_clock(slot.host(), jump));
@@ -154,8 +158,9 @@ fn failover(slots: &[NodeSlot], jump: i64) -> Result<(), String> {
     let client = thin_client(slots);
     client.get(key.clone(), options()).wait().map_err(|error| error.to_string())?;
     let status = client.scaling(options()).wait().map_err(|error| error.to_string())?;
-    let held = status.partitions.iter().find(|it| usize::from(it.partition) == PLAIN_PARTITION);
-    let leader = held.and_then(|it| it.leader.clone());
+    let held =
+        status.partitions.iter().find(|placed| usize::from(placed.partition) == PLAIN_PARTITION);
+    let leader = held.and_then(|placed| placed.leader.clone());
     let leads = |slot: &NodeSlot| slot.node().map(|node| node.id().to_string()) == leader;
     // Without a leader, a transfer is in progress, and any node will do.
     let paused = slots.iter().position(leads).unwrap_or(0);

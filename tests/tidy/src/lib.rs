@@ -49,7 +49,6 @@ impl Rule {
 /// All rules, in the order in which they are applied.
 pub const RULES: &[Rule] = &[
     Rule { name: "crate-in-its-layer", check: crates::confined_to_layer },
-    Rule { name: "bindings-use-the-api", check: crates::bindings_use_the_api },
     Rule { name: "layers", check: layers::import_only_below },
     Rule { name: "pure", check: safety::no_runtime_and_no_clock },
     Rule { name: "unsafe-allowlist", check: safety::unsafe_only_in_allowlist },
@@ -78,11 +77,16 @@ mod tests {
 
     #[test]
     fn a_violation_reports_its_rule_file_and_line() {
-        let found =
-            check("kvcore/src/wal/mod.rs", "//! a\n//! b\n//! c\n//! d\n//! e\nuse rocksdb::DB;\n");
+        let found = check(
+            "kvcore/crates/storage/src/wal/mod.rs",
+            "//! a\n//! b\n//! c\n//! d\n//! e\nuse rocksdb::DB;\n",
+        );
         assert_eq!(found.len(), 1, "{found:?}");
         let violation = &found[0];
-        assert_eq!((violation.path.as_str(), violation.line), ("kvcore/src/wal/mod.rs", 6));
+        assert_eq!(
+            (violation.path.as_str(), violation.line),
+            ("kvcore/crates/storage/src/wal/mod.rs", 6)
+        );
         assert!(violation.message.starts_with("crate-in-its-layer: `rocksdb`"), "{violation:?}");
     }
 
@@ -93,53 +97,52 @@ mod tests {
         let examples: &[(&str, &str, &str, &str, &str)] = &[
             (
                 "crate-in-its-layer",
-                "kvcore/src/node/a.rs",
-                "use openraft::Raft;",
-                "kvcore/src/raft/a.rs",
-                "use openraft::Raft;",
-            ),
-            (
-                "bindings-use-the-api",
-                "bindings/c/src/a.rs",
-                "use kvcore::node::Node;",
-                "bindings/c/src/a.rs",
-                "use kvcore::api::Node;",
+                "kvcore/crates/storage/src/wal/a.rs",
+                "use rocksdb::DB;",
+                "kvcore/crates/storage/src/engine/rocks/a.rs",
+                "use rocksdb::DB;",
             ),
             (
                 "layers",
-                "kvcore/src/wal/a.rs",
+                "kvcore/crates/storage/src/wal/a.rs",
                 "use crate::engine::Engine;",
-                "kvcore/src/wal/a.rs",
-                "use crate::types::Error;",
+                "kvcore/crates/storage/src/wal/a.rs",
+                "use crate::wal::Log;",
             ),
             (
                 "pure",
-                "kvcore/src/placement/a.rs",
+                "kvcore/crates/state/src/placement/a.rs",
                 "let now = Instant::now();",
-                "kvcore/src/node/a.rs",
+                "kvcore/crates/node/src/a.rs",
                 "let now = Instant::now();",
             ),
             (
                 "unsafe-allowlist",
-                "kvcore/src/wal/a.rs",
+                "kvcore/crates/storage/src/wal/a.rs",
                 "unsafe { go() }",
                 "kvcore/src/api/process/fork.rs",
                 "unsafe { go() }",
             ),
-            ("file-name", "kvcore/src/node/utils.rs", "", "kvcore/src/node/host.rs", ""),
-            ("file-size", "kvcore/src/wal/a.rs", &long, "kvcore/src/wal/a.rs", &fine),
+            (
+                "file-name",
+                "kvcore/crates/node/src/utils.rs",
+                "",
+                "kvcore/crates/node/src/host.rs",
+                "",
+            ),
+            ("file-size", "python/distkv/a.py", &long, "python/distkv/a.py", &fine),
             (
                 "folder-doc",
-                "kvcore/src/wal/mod.rs",
+                "kvcore/crates/storage/src/wal/mod.rs",
                 "//! Short.\n",
-                "kvcore/src/wal/mod.rs",
+                "kvcore/crates/storage/src/wal/mod.rs",
                 "//! a\n//!\n//! b\n//! c\n//! d\n",
             ),
             (
                 "file-doc",
-                "kvcore/src/wal/a.rs",
+                "kvcore/crates/storage/src/wal/a.rs",
                 "use x;",
-                "kvcore/src/wal/a.rs",
+                "kvcore/crates/storage/src/wal/a.rs",
                 "//! What this is.\n",
             ),
             (

@@ -10,14 +10,14 @@ const UNSAFE: &[&str] = &[
     "bindings/c/src/bytes.rs",
     "bindings/uniffi/src/direct/mod.rs",
     "bindings/uniffi/src/direct/transaction.rs",
-    "examples/standalone/src/child.rs",
-    "examples/standalone/src/malloc.rs",
+    "kvcore/cli/src/child.rs",
+    "kvcore/cli/src/malloc.rs",
     "kvcore/src/api/process/exit.rs",
     "kvcore/src/api/process/fork.rs",
-    "kvcore/src/engine/rocks/extension.rs",
-    "kvcore/src/engine/rocks/owner.rs",
-    "kvcore/src/types/os/apple.rs",
-    "kvcore/src/types/os/credentials.rs",
+    "kvcore/crates/storage/src/engine/rocks/extension.rs",
+    "kvcore/crates/storage/src/engine/rocks/owner.rs",
+    "kvcore/crates/runtime/src/os/apple.rs",
+    "kvcore/crates/runtime/src/os/credentials.rs",
     "python/src/convert/buffer.rs",
     "python/src/runtime/process_exit.rs",
     "python/src/runtime/sigterm/action.rs",
@@ -56,10 +56,10 @@ pub fn unsafe_only_in_allowlist(file: &File) -> Vec<(usize, String)> {
 /// replica and in every simulation run.
 pub fn no_runtime_and_no_clock(file: &File) -> Vec<(usize, String)> {
     let path = file.path();
-    let pure = path.starts_with("kvcore/src/types/")
-        || path.starts_with("kvcore/src/placement/")
-        || (path.starts_with("kvcore/src/") && file.stem() == "apply")
-        || (path.starts_with("kvcore/src/") && file.folders().any(|folder| folder == "apply"));
+    let pure = path.starts_with("kvcore/crates/types/src/")
+        || path.starts_with("kvcore/crates/state/src/placement/")
+        || (path.starts_with("kvcore/crates/") && file.stem() == "apply")
+        || (path.starts_with("kvcore/crates/") && file.folders().any(|folder| folder == "apply"));
     if !pure || file.is_test() {
         return Vec::new();
     }
@@ -90,15 +90,24 @@ mod tests {
     #[test]
     fn unsafe_is_reported_outside_the_allowlist() {
         let count = |path, text| unsafe_only_in_allowlist(&File::new(path, text)).len();
-        assert_eq!(count("kvcore/src/wal/a.rs", "unsafe { x() }\nunsafe impl Send for X {}"), 2);
+        assert_eq!(
+            count(
+                "kvcore/crates/storage/src/wal/a.rs",
+                "unsafe { x() }\nunsafe impl Send for X {}"
+            ),
+            2
+        );
         assert_eq!(count("bindings/c/src/calls.rs", "unsafe { x() }"), 1);
         assert_eq!(
             count("bindings/c/src/calls.rs", "#[unsafe(no_mangle)]\npub extern \"C\" fn f() {}"),
             0
         );
-        assert_eq!(count("kvcore/src/wal/a.rs", "#[unsafe(no_mangle)]"), 1);
+        assert_eq!(count("kvcore/crates/storage/src/wal/a.rs", "#[unsafe(no_mangle)]"), 1);
         assert_eq!(count("bindings/c/src/process.rs", "unsafe { x() }"), 0);
-        assert_eq!(count("kvcore/src/wal/a.rs", "// unsafe\n#![deny(unsafe_code)]"), 0);
+        assert_eq!(
+            count("kvcore/crates/storage/src/wal/a.rs", "// unsafe\n#![deny(unsafe_code)]"),
+            0
+        );
     }
 
     #[test]
@@ -106,11 +115,11 @@ mod tests {
         let count = |path, text| no_runtime_and_no_clock(&File::new(path, text)).len();
         let text =
             "use tokio::time; let a = std::time::Instant::now(); SystemTime::now(); a.elapsed();";
-        assert_eq!(count("kvcore/src/types/a.rs", text), 4);
-        assert_eq!(count("kvcore/src/partition/apply.rs", text), 4);
-        assert_eq!(count("kvcore/src/placement/ring/b.rs", text), 4);
-        assert_eq!(count("kvcore/src/node/host.rs", text), 0);
-        assert_eq!(count("kvcore/src/types/a.rs", "fn f(at: Instant) -> Duration {}"), 0);
-        assert_eq!(count("kvcore/src/types/a_test.rs", text), 0);
+        assert_eq!(count("kvcore/crates/types/src/a.rs", text), 4);
+        assert_eq!(count("kvcore/crates/state/src/partition/apply.rs", text), 4);
+        assert_eq!(count("kvcore/crates/state/src/placement/ring/b.rs", text), 4);
+        assert_eq!(count("kvcore/crates/node/src/host.rs", text), 0);
+        assert_eq!(count("kvcore/crates/types/src/a.rs", "fn f(at: Instant) -> Duration {}"), 0);
+        assert_eq!(count("kvcore/crates/types/src/a_test.rs", text), 0);
     }
 }

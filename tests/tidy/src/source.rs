@@ -9,15 +9,14 @@ pub struct File {
     text: String,
     all_code: String,
     code: String,
-    test_lines: usize,
 }
 
 impl File {
     /// Creates a file. For Rust, also extracts the non-test code.
     pub fn new(path: &str, text: &str) -> File {
         let all_code = if path.ends_with(".rs") { only_code(text) } else { String::new() };
-        let (code, test_lines) = without_tests(&all_code);
-        File { path: path.to_owned(), text: text.to_owned(), all_code, code, test_lines }
+        let code = without_tests(&all_code);
+        File { path: path.to_owned(), text: text.to_owned(), all_code, code }
     }
 
     /// The path relative to the repository root.
@@ -28,11 +27,6 @@ impl File {
     /// The whole text.
     pub fn text(&self) -> &str {
         &self.text
-    }
-
-    /// The number of lines under `#[cfg(test)]`.
-    pub fn test_lines(&self) -> usize {
-        self.test_lines
     }
 
     /// Whether this is a Rust file.
@@ -208,10 +202,9 @@ fn block_comment(text: &str) -> usize {
     text.len() - rest.len()
 }
 
-/// Replaces `#[cfg(test)]` items with spaces. Also returns their line count.
-fn without_tests(code: &str) -> (String, usize) {
+/// Replaces `#[cfg(test)]` items with spaces.
+fn without_tests(code: &str) -> String {
     let mut out = String::with_capacity(code.len());
-    let mut lines = 0;
     let mut rest = code;
     while let Some(start) =
         ["#[cfg(test)]", "#[cfg(all(test"].iter().filter_map(|attribute| rest.find(attribute)).min()
@@ -219,12 +212,11 @@ fn without_tests(code: &str) -> (String, usize) {
         let (before, item) = rest.split_at(start);
         let (taken, after) = item.split_at(item_length(item));
         out.push_str(before);
-        lines += taken.lines().count();
         out.extend(taken.chars().map(|c| if c == '\n' { '\n' } else { ' ' }));
         rest = after;
     }
     out.push_str(rest);
-    (out, lines)
+    out
 }
 
 /// The byte length of an item with its attributes: up to a `;` or the end of a `{}` block, at depth 0.
@@ -286,14 +278,18 @@ mod tests {
     #[test]
     fn test_files_are_detected_by_name_and_folder() {
         for path in [
-            "kvcore/src/wal/writer_test.rs",
+            "kvcore/crates/storage/src/wal/writer_test.rs",
             "python/tests/a.py",
             "tests/cluster/kill.rs",
             "x/test_a.py",
         ] {
             assert!(File::new(path, "").is_test(), "{path}");
         }
-        for path in ["kvcore/src/wal/writer.rs", "tests/tidy/src/lib.rs", "kvcore/src/attest.rs"] {
+        for path in [
+            "kvcore/crates/storage/src/wal/writer.rs",
+            "tests/tidy/src/lib.rs",
+            "kvcore/src/attest.rs",
+        ] {
             assert!(!File::new(path, "").is_test(), "{path}");
         }
     }

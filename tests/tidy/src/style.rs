@@ -6,14 +6,14 @@ use crate::source::File;
 const GENERIC_NAMES: &[&str] =
     &["common", "helper", "helpers", "manager", "misc", "util", "utilities", "utils"];
 
-/// Maximum lines per file, excluding tests.
+/// Maximum lines per file.
 const MAX_LINES: usize = 500;
 
 /// Minimum lines of module docs in a `mod.rs`.
 const MIN_DOC_LINES: usize = 5;
 
-/// Extensions to which the size limit applies.
-const CODE: &[&str] = &[".rs", ".py", ".c", ".hpp", ".sh", ".kt", ".java", ".swift"];
+/// Extensions to which the size limit applies. Rust has none, because it scattered the methods of large types over many files.
+const CODE: &[&str] = &[".py", ".c", ".hpp", ".sh", ".kt", ".java", ".swift"];
 
 /// References to the development environment, which readers cannot access.
 const PRIVATE_REFERENCES: &[&str] =
@@ -28,17 +28,16 @@ pub fn descriptive_name(file: &File) -> Vec<(usize, String)> {
         .collect()
 }
 
-/// A file has at most 500 lines without its tests and generated lines.
+/// A file that is not a test has at most 500 lines without its generated ones.
 pub fn bounded_size(file: &File) -> Vec<(usize, String)> {
     if file.is_test() || !CODE.iter().any(|extension| file.path().ends_with(extension)) {
         return Vec::new();
     }
-    let tests = if file.is_rust() { file.test_lines() } else { 0 };
-    let lines = hand_written_lines(file.text()).saturating_sub(tests);
+    let lines = hand_written_lines(file.text());
     if lines <= MAX_LINES {
         return Vec::new();
     }
-    vec![(1, format!("{lines} lines without tests, at most {MAX_LINES}: split the file"))]
+    vec![(1, format!("{lines} lines, at most {MAX_LINES}: split the file"))]
 }
 
 fn hand_written_lines(text: &str) -> usize {
@@ -50,9 +49,11 @@ fn hand_written_lines(text: &str) -> usize {
     text.lines().count().saturating_sub(sections.map(|(section, _)| section.lines().count()).sum())
 }
 
-/// Each `mod.rs` of the core begins with a module overview.
+/// Each `mod.rs` and `lib.rs` of the core begins with a module overview.
 pub fn has_module_overview(file: &File) -> Vec<(usize, String)> {
-    if !file.path().starts_with("kvcore/src/") || !file.path().ends_with("/mod.rs") {
+    let is_core =
+        ["kvcore/src/", "kvcore/crates/"].iter().any(|root| file.path().starts_with(root));
+    if !is_core || !file.is_rust() || !["mod", "lib"].contains(&file.stem()) {
         return Vec::new();
     }
     let doc_lines = file.text().lines().take_while(|line| line.starts_with("//!")).count();
@@ -62,7 +63,7 @@ pub fn has_module_overview(file: &File) -> Vec<(usize, String)> {
     vec![(
         1,
         format!(
-            "mod.rs must begin with at least {MIN_DOC_LINES} lines of `//!` docs, found {doc_lines}"
+            "the file must begin with at least {MIN_DOC_LINES} lines of `//!` docs, found {doc_lines}"
         ),
     )]
 }
@@ -98,19 +99,17 @@ mod tests {
         let count = |path| descriptive_name(&File::new(path, "")).len();
         assert_eq!(count("kvcore/src/common/mod.rs"), 1);
         assert_eq!(count("python/distkv/helpers.py"), 1);
-        assert_eq!(count("kvcore/src/node/Manager.rs"), 1);
-        assert_eq!(count("kvcore/src/node/commonly.rs"), 0);
+        assert_eq!(count("kvcore/crates/node/src/Manager.rs"), 1);
+        assert_eq!(count("kvcore/crates/node/src/commonly.rs"), 0);
     }
 
     #[test]
     fn size_excludes_tests_and_generated_code() {
         let count = |path: &str, text: &str| bounded_size(&File::new(path, text)).len();
         let long = "x;\n".repeat(400);
-        let tests = format!("#[cfg(test)]\nmod tests {{\n{long}}}\n");
-        assert_eq!(count("a.rs", &format!("{long}{tests}")), 0);
-        assert_eq!(count("a.rs", &format!("{long}{long}")), 1);
-        assert_eq!(count("a.rs", &"// comment\n".repeat(501)), 1);
-        assert_eq!(count("a_test.rs", &format!("{long}{long}")), 0);
+        assert_eq!(count("a.rs", &format!("{long}{long}")), 0);
+        assert_eq!(count("a.c", &"// comment\n".repeat(501)), 1);
+        assert_eq!(count("test_a.py", &format!("{long}{long}")), 0);
         assert_eq!(count("a.py", &format!("{long}{long}")), 1);
         let section = format!("// BEGIN GENERATED: a\n{long}// END GENERATED\n");
         assert_eq!(count("a.kt", &format!("{long}{section}")), 0);
@@ -120,7 +119,9 @@ mod tests {
 
     #[test]
     fn missing_docs_are_reported() {
-        let doc_lines = |text| has_module_overview(&File::new("kvcore/src/wal/mod.rs", text)).len();
+        let doc_lines = |text| {
+            has_module_overview(&File::new("kvcore/crates/storage/src/wal/mod.rs", text)).len()
+        };
         assert_eq!(doc_lines("//! 1\n//! 2\n//! 3\n//! 4\nuse x;\n//! 5\n"), 1);
         assert_eq!(doc_lines("//! 1\n//! 2\n//!\n//! 4\n//! 5\n"), 0);
         assert_eq!(begins_with_docs(&File::new("a.rs", "\n//! late\n")).len(), 1);
@@ -134,7 +135,7 @@ mod tests {
             no_private_references(&File::new(path, text)).iter().map(|(line, _)| *line).collect()
         };
         assert_eq!(lines("docs/a.md", "fine\nsee DESIGN.md\nissue #12 in /work/x\n"), [2, 3, 3]);
-        assert_eq!(lines("kvcore/src/wal/a.rs", "// as FINDINGS says"), [1]);
+        assert_eq!(lines("kvcore/crates/storage/src/wal/a.rs", "// as FINDINGS says"), [1]);
         assert_eq!(
             lines("docs/a.md", "a network/worker, a known issue, the design"),
             Vec::<usize>::new()

@@ -78,6 +78,11 @@ static distkv_error *set_ephemeral(distkv_options *options, bool value)
     return distkv_options_set(options, "ephemeral", value ? "true" : "false");
 }
 
+static distkv_error *set_in_memory(distkv_options *options, bool value)
+{
+    return distkv_options_set(options, "in_memory", value ? "true" : "false");
+}
+
 /* The settings that C has, by the names that scripts have for them. */
 static const struct {
     const char *name;
@@ -121,6 +126,7 @@ static const struct {
     {.name = "bootstrap_expect", .u32 = distkv_options_set_bootstrap_expect},
     {.name = "feature_level", .u32 = distkv_options_set_feature_level},
     {.name = "ephemeral", .flag = set_ephemeral},
+    {.name = "in_memory", .flag = set_in_memory},
     {.name = "zone", .text = distkv_options_set_zone},
     {.name = "weight", .fraction = distkv_options_set_weight},
     {.name = "memory_limit", .u64 = distkv_options_set_memory_limit},

@@ -163,9 +163,9 @@ void ack(struct call *call)
 void retry(struct call *call)
 {
     const struct handle *handle = target(call, JOB);
-    uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
+    int64_t delay_ms = integer_or(call, "delay_ms", -1);
     if (ready(call)) {
-        call->error = distkv_job_retry(handle->job, delay_ms);
+        call->error = delay_ms < 0 ? distkv_job_fail(handle->job, NULL) : distkv_job_retry(handle->job, (uint64_t)delay_ms);
     }
 }
 

@@ -37,6 +37,7 @@ void run()
         std::string key = "key/" + std::to_string(i);
         expected[key] = source.put(key, key, {timeout}).value();
     }
+    CHECK(!source.create_token("root").value().empty());
     std::string summary = source.backup("store.backup", {0, timeout}).value();
     CHECK(summary.find("\"keys\":20,") != std::string::npos);
     CHECK(distkv::verify_backup_async("store.backup").get().value() == summary);
@@ -44,11 +45,15 @@ void run()
     source.backup_async("truncated.backup", {{}, timeout}).get().value();
     std::filesystem::resize_file("truncated.backup", std::filesystem::file_size("truncated.backup") - 1);
     CHECK(distkv::verify_backup("truncated.backup").error().code() == distkv::errc::corruption);
-    CHECK(distkv::restore_async("truncated.backup", "unused").get().error().code() == distkv::errc::corruption);
 
     distkv::restore_options restore;
     restore.revision_floor = revision_floor;
     restore.timeout = timeout;
+    // The backup has a token, so the caller must choose.
+    CHECK(distkv::restore("store.backup", "unused", restore).error().code() == distkv::errc::invalid_argument);
+    restore.keep_tokens = false;
+    auto truncated = distkv::restore_async("truncated.backup", "unused", restore).get();
+    CHECK(truncated.error().code() == distkv::errc::corruption);
     CHECK(source.restore_async("store.backup", restore).get().error().code() == distkv::errc::invalid_argument);
     auto memory_node = distkv::node::open(options).value();
     auto memory = memory_node.client().value();

@@ -1,4 +1,4 @@
-// all() fails if a multi-key call has failed for a key.
+// A multi-key call that has failed says so, and all() fails if one by partition has for any key.
 
 #include <distkv.hpp>
 
@@ -17,7 +17,8 @@ try {
     node.close().value();
     const std::chrono::milliseconds timeout(200);
     const auto put = client.put_many({{"a", "1"}, {"b", "2"}}, timeout);
-    CHECK(put.ok() && put.value().size() == 2 && put.all().error().retryable());
+    CHECK(!put.ok() && put.all().error().retryable());
+    CHECK(!client.put_many_by_partition({{"a", "1"}, {"b", "2"}}, timeout).ok());
     distkv::batch batch;
     batch.erase("a").value();
     CHECK(client.batch(batch, timeout).all().error().retryable());

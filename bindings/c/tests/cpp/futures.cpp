@@ -60,6 +60,7 @@ static void opening()
     options.partitions = 4;
     distkv::node first = distkv::node::open_async(options).get().value();
     options.join.push_back(first.address().value());
+    options.settings = {{"in_memory", "true"}};
     distkv::node second = distkv::node::open_async(options).get().value();
     distkv::client client = distkv::client::connect_async(first.address().value(), patience).get().value();
     client.put("key", "value").value();

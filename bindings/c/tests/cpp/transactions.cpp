@@ -121,7 +121,9 @@ static void asynchronous_forms(const distkv::client &client)
 
 int main()
 try {
-    const auto node = distkv::node::open().value();
+    distkv::node_options options;
+    options.partitions = 8;
+    const auto node = distkv::node::open(options).value();
     const auto client = node.client().value();
     concurrent_transfers_lose_no_update(client);
     an_exception_is_rethrown_and_commits_nothing(client);

@@ -19,8 +19,7 @@ impl Admin {
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
     /// succeeds. For administrators only.
     ///
-    /// `Kind::InvalidArgument` if the prefix has keys, is reserved or overlaps another rule; `Kind::Unsupported`
-    /// below feature level 9.
+    /// `Kind::InvalidArgument` if the prefix has keys, is reserved or overlaps another rule.
     pub fn colocate(&self, prefix: impl AsRef<[u8]>, segments: u32) -> Call<()> {
         let prefix = copy(prefix);
         Call(Lazy::on(&self.0, async move |db, options| {
@@ -45,8 +44,6 @@ impl Admin {
     }
 
     /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
-    ///
-    /// `Kind::Unsupported` if that node is too old to report them.
     pub fn ring(&self) -> Pending<Ring> {
         Pending(Lazy::on(&self.0, async move |db, ()| run(db.raw().ring()).await))
     }
@@ -55,7 +52,7 @@ impl Admin {
     /// nothing. The first added node is called "new-1".
     ///
     /// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would
-    /// remain; `Kind::Unsupported` if the responding node is too old.
+    /// remain.
     pub fn plan(&self, with: &[api::Newcomer], without: &[api::NodeId]) -> Call<Plan> {
         let with = with.to_vec();
         let without = without.to_vec();
@@ -79,7 +76,7 @@ impl Admin {
     /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
     /// Does nothing if it is not leaving.
     ///
-    /// `Kind::NotFound` if it has already left; `Kind::Unsupported` below feature level 11.
+    /// `Kind::NotFound` if it has already left.
     pub fn cancel_leave(&self, node: impl ToString) -> Call<()> {
         let node = node.to_string();
         Call(Lazy::on(&self.0, async move |db, options| {
@@ -170,8 +167,6 @@ impl Admin {
 
     /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
     /// stage is "waiting", "copying" or "finishing".
-    ///
-    /// `Kind::Unsupported` if the responding node is too old to split.
     pub fn scaling(&self) -> Call<ScalingStatus> {
         Call(Lazy::on(&self.0, async move |db, options| run(db.raw().scaling(options)).await))
     }
@@ -180,7 +175,7 @@ impl Admin {
     /// MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
     /// `ring()` shows progress.
     ///
-    /// `Kind::InvalidArgument` for a setting out of range; `Kind::Unsupported` below feature level 6.
+    /// `Kind::InvalidArgument` for a setting out of range.
     pub fn rescale(&self, change: api::Rescale) -> Call<Scaling> {
         Call(Lazy::on(&self.0, async move |db, options| {
             run(db.raw().rescale(change, options)).await
@@ -190,8 +185,7 @@ impl Admin {
     /// Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
     /// if the partition has split already. Partitions cannot be merged.
     ///
-    /// `Kind::NotFound` if there is no such partition; `Kind::InvalidArgument` if it cannot be split further;
-    /// `Kind::Unsupported` below feature level 6.
+    /// `Kind::NotFound` if there is no such partition; `Kind::InvalidArgument` if it cannot be split further.
     pub fn split(&self, partition: u16) -> Call<()> {
         Call(Lazy::on(&self.0, async move |db, options| {
             let partition = api::PartitionId(partition);
@@ -218,8 +212,8 @@ impl Admin {
     /// letters, digits and "-_.@:".
     ///
     /// All changes to users, roles and tokens fail with `Kind::PermissionDenied` unless the caller is an
-    /// administrator, with `Kind::InvalidArgument` for a malformed or built-in name, with `Kind::TooLarge` at the
-    /// limit of the policy's size, and with `Kind::Unsupported` before an upgrade is finalized.
+    /// administrator, with `Kind::InvalidArgument` for a malformed or built-in name, and with `Kind::TooLarge` at
+    /// the limit of the policy's size.
     pub fn add_user(&self, user: impl Into<String>) -> Call<()> {
         let user = user.into();
         Call(Lazy::on(&self.0, async move |db, options| {

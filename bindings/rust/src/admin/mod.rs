@@ -1,16 +1,21 @@
-//! Administration: health, members, partitions, users and backups.
+//! Administration: health, members, partitions, users, backups and incidents.
 
 mod calls;
+mod incidents;
 
 use std::path::Path;
 
 pub use calls::*;
+pub use incidents::*;
 use kvcore::api;
-pub use kvcore::api::{ClusterId, Newcomer, NodeId, Permission, Rescale, Retune};
+pub use kvcore::api::{
+    ClusterId, CreatedArchive, Newcomer, NodeId, Permission, Rescale, RestoredPrefix, Retune,
+};
 
-use crate::call::{Backup, Call, Pending, Restore, RestoreDirectory};
+use crate::call::{Backup, Call, Pending, Restore, RestoreDirectory, RestorePrefix};
 use crate::db::Db;
 use crate::lazy::{Lazy, run};
+use crate::value::copy;
 
 /// The calls that administer a cluster. With TLS, most need the role `admin`.
 ///
@@ -61,11 +66,26 @@ impl Admin {
         let file = file.as_ref().to_owned();
         Restore(self.0.forward(|client, options| client.restore(file, options)))
     }
+
+    /// Restores the keys with a prefix from a backup or an archive, while the cluster is in use. It deletes no key. It is not
+    /// atomic, and can be repeated after an error.
+    pub fn restore_prefix(
+        &self,
+        file: impl AsRef<Path>,
+        prefix: impl AsRef<[u8]>,
+    ) -> RestorePrefix {
+        let file = file.as_ref().to_owned();
+        let prefix = copy(prefix);
+        RestorePrefix(
+            self.0.forward(|client, options| client.restore_prefix(file, prefix, options)),
+        )
+    }
 }
 
 /// Restores a backup into a new data directory. A node that opens it is the first of a new cluster.
 pub fn restore(file: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> RestoreDirectory {
-    let (file, data_dir) = (file.as_ref().to_owned(), data_dir.as_ref().to_owned());
+    let file = file.as_ref().to_owned();
+    let data_dir = data_dir.as_ref().to_owned();
     RestoreDirectory(Lazy::new(|options| run(api::restore(file, data_dir, options))))
 }
 
@@ -73,4 +93,15 @@ pub fn restore(file: impl AsRef<Path>, data_dir: impl AsRef<Path>) -> RestoreDir
 pub fn verify_backup(file: impl AsRef<Path>) -> Pending<BackupInfo> {
     let file = file.as_ref().to_owned();
     Pending(Lazy::new(|()| run(api::verify_backup(file, None))))
+}
+
+/// Makes a bucket's URL or a directory the archive of the clusters with a name. A new cluster refuses any other location.
+/// Repeating it is harmless.
+pub fn create_archive(
+    location: impl AsRef<Path>,
+    cluster_name: impl Into<String>,
+) -> Pending<CreatedArchive> {
+    let location = location.as_ref().to_owned();
+    let cluster_name = cluster_name.into();
+    Pending(Lazy::new(move |()| run(api::create_archive(location, &cluster_name))))
 }

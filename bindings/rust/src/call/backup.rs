@@ -1,16 +1,23 @@
 //! The futures of backup and restore.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use kvcore::api::{BackupInfo, BackupOptions, RestoreOptions, Revision};
+use kvcore::api::{
+    BackupInfo, BackupOptions, PrefixRestoreOptions, RestoreOptions, RestoredPrefix, Revision,
+};
 
 macro_rules! restore_options {
     () => {
         options! { self.0.options;
             /// Makes new revisions and fencing tokens higher than this, as well as higher than those of the backup.
             revision_floor(revision: Revision) => revision_floor = revision;
-            /// Leaves out the backup's access tokens, some of which may have been revoked since.
+            /// Restores the backup's access tokens, including any that have been revoked since. A backup with tokens needs
+            /// either this or `drop_tokens`.
+            keep_tokens() => keep_tokens = true;
+            /// Leaves out the backup's access tokens.
             drop_tokens() => drop_tokens = true;
+            /// For an archive: restores its last state before this time. Default: its latest.
+            at(time: SystemTime) => at = Some(time);
         }
     };
 }
@@ -50,9 +57,27 @@ future! {
 impl RestoreDirectory {
     restore_options!();
     options! { self.0.options;
-        /// Sets the partition count, which must be at least the backup's.
+        /// Sets the partition count.
         partitions(count: u16) => partitions = Some(count);
         /// Sets the replication factor. Default: the backup's.
         replication_factor(replicas: u8) => replication_factor = Some(replicas);
+    }
+}
+
+future! {
+    /// See [`Admin::restore_prefix`](crate::Admin::restore_prefix).
+    RestorePrefix(PrefixRestoreOptions) -> RestoredPrefix
+}
+
+impl RestorePrefix {
+    options! { self.0.options;
+        /// Replaces the keys that exist. By default they are kept.
+        overwrite() => overwrite = true;
+        /// Only counts the keys, and writes nothing.
+        dry_run() => dry_run = true;
+        /// For an archive: restores from its last state before this time. Default: its latest.
+        at(time: SystemTime) => at = Some(time);
+        /// Limits each request, not the whole restore.
+        timeout(timeout: Duration) => timeout = Some(timeout);
     }
 }

@@ -163,9 +163,9 @@ impl<T> Claim<T> {
     options! { self.0.options;
         /// Sets how long the claim outlasts a consumer that has died: 30 s by default, and at least 0.1 s.
         ttl(ttl: Duration) => ttl = ttl;
-        /// Sets after how many failed attempts a job goes to the dead-letter list. Default: 5.
+        /// Sets after how many failed attempts a job goes to the dead-letter list. Default: 25.
         max_attempts(attempts: u32) => max_attempts = attempts;
-        /// Sets the delay after a job first [fails](Job::fail) or is dropped; none by default. It doubles with each attempt,
+        /// Sets the delay after a job first [fails](Job::fail) or is dropped: 1 s by default. It doubles with each attempt,
         /// and jitter takes off up to half.
         backoff(delay: Duration) => backoff = delay;
         /// Sets the delay at which the doubling stops. Default: 10 minutes.

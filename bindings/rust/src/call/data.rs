@@ -59,9 +59,9 @@ macro_rules! fence_option {
 macro_rules! keep_ttl_options {
     ($($place:tt)*) => {
         options! { $($place)*;
-            /// Keeps the TTL or lease that the key has.
+            /// Keeps the TTL or lease that the key has, which is the default without a `ttl`.
             keep_ttl() => keep_ttl = Some(true);
-            /// Makes the key permanent, without a warning.
+            /// Makes the key permanent.
             clear_ttl() => keep_ttl = Some(false);
         }
     };
@@ -77,7 +77,7 @@ macro_rules! multi_key_future {
         impl $name {
             timeout_option!(self.0.options.call);
             options! { self.0.options;
-                /// Is atomic only within each current partition, which is faster once partitions have split.
+                /// Is atomic only within each partition, which is faster if there are several.
                 by_partition() => by_partition = true;
             }
 
@@ -95,7 +95,8 @@ fn all_read<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
 
 /// An error must not imply that nothing was applied if another key may have been.
 fn all_written<T>(results: Result<Vec<Result<T>>>) -> Result<Vec<T>> {
-    let applied = |it: &Result<T>| it.as_ref().err().is_none_or(|it| it.kind().maybe_applied());
+    let applied =
+        |result: &Result<T>| result.as_ref().err().is_none_or(|error| error.kind().maybe_applied());
     let partly = results.iter().flatten().any(applied);
     all_read(results).map_err(|error| if partly { error.partly_applied() } else { error })
 }
@@ -182,11 +183,11 @@ future! {
 
 impl DeletePrefix {
     options! { self.0.options;
-        /// Accepts an empty prefix, which deletes every key, including locks and jobs.
+        /// Accepts an empty prefix, which deletes every key except those of locks, elections and queues.
         allow_all() => allow_all = true;
-        /// Leaves the keys of locks and elections.
+        /// Leaves the keys of locks and elections even if the prefix names them.
         keep_locks() => keep_locks = true;
-        /// Leaves the keys of queues, and also those of locks and elections.
+        /// Leaves the keys of queues, locks and elections even if the prefix names them.
         keep_jobs() => keep_jobs = true;
     }
     timeout_option!(self.0.options.call);

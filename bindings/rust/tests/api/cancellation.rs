@@ -51,7 +51,8 @@ async fn a_job_that_arrived_but_was_not_taken_keeps_its_attempts() -> Result<()>
 #[tokio::test]
 async fn closing_returns_a_job_that_was_not_taken() -> Result<()> {
     let db = in_memory().await;
-    let (queue, worker) = (db.queue("mail"), db.node().unwrap().client()?);
+    let queue = db.queue("mail");
+    let worker = db.node().unwrap().client()?;
     let mut claim = worker.queue("mail").claim().max_attempts(1);
     assert!((&mut claim).now_or_never().is_none());
     queue.put("job").await?;
@@ -108,7 +109,8 @@ async fn a_dropped_wait_leaves_no_lock_held() -> Result<()> {
     let db = in_memory().await;
     let lock = || db.lock("name").ttl(10 * TIMEOUT).timeout(TIMEOUT);
     for granted in [false, true] {
-        let (held, mut waiting) = (lock().await?, lock());
+        let held = lock().await?;
+        let mut waiting = lock();
         assert!((&mut waiting).now_or_never().is_none());
         if granted {
             held.release().await?;
@@ -164,11 +166,12 @@ async fn a_dropped_transaction_releases_its_reservation() {
         let metrics = db.node().unwrap().metrics().await.unwrap();
         metrics
             .lines()
-            .find(|it| it.contains("requests_total{operation=\"reserve\""))
+            .find(|line| line.contains("requests_total{operation=\"reserve\""))
             .unwrap()
             .to_owned()
     };
-    let (transaction, before) = (start_reserving_transaction(&db).await, requests().await);
+    let transaction = start_reserving_transaction(&db).await;
+    let before = requests().await;
     drop(transaction);
     eventually(async || requests().await != before).await;
 }
@@ -188,7 +191,9 @@ async fn streams_lose_nothing_and_end_after_an_error() -> Result<()> {
     assert!(watch.next().now_or_never().is_none());
     db.put_many((0..2500_u16).map(|n| (n.to_be_bytes(), ""))).timeout(TIMEOUT).await?;
 
-    let (mut scan, mut pairs, mut events) = (db.scan(""), 0_u16, 0);
+    let mut scan = db.scan("");
+    let mut pairs = 0_u16;
+    let mut events = 0;
     eventually(async || {
         while let Some(Some(pair)) = scan.next().now_or_never() {
             assert_eq!(*pair.unwrap().key, pairs.to_be_bytes());
@@ -205,7 +210,8 @@ async fn streams_lose_nothing_and_end_after_an_error() -> Result<()> {
     let (closed, event) = tokio::join!(db.close(), watch.next());
     assert_eq!(event.unwrap().unwrap_err().kind(), Kind::Closed);
     assert!(watch.next().await.is_none());
-    let scanned = Vec::from_iter(db.scan("").into_iter().take(2).map(|it| it.unwrap_err().kind()));
+    let scanned =
+        Vec::from_iter(db.scan("").into_iter().take(2).map(|result| result.unwrap_err().kind()));
     assert_eq!(scanned, [Kind::Closed]);
     closed
 }

@@ -33,7 +33,7 @@ async fn a_directory_is_free_after_a_close_a_drop_and_a_cancelled_open() -> Resu
 async fn dropping_an_ephemeral_member_in_a_task_drains_it() -> Result<()> {
     let first = in_memory().await;
     let member = distkv::builder().join([first.node().unwrap().address()]).ephemeral(true);
-    let second = member.open().await?;
+    let second = member.set("in_memory", true).open().await?;
     second.put("key", "value").timeout(TIMEOUT).await?;
     drop(second);
     assert_eq!(first.get("key").timeout(TIMEOUT).await?.unwrap(), "value");
@@ -51,8 +51,11 @@ async fn settings_are_checked_and_not_shown() {
 
 #[tokio::test]
 async fn a_backup_restores_into_a_directory_and_into_a_cluster() -> Result<()> {
-    let (dir, db, running) = (tempfile::tempdir()?, in_memory().await, in_memory().await);
-    let (file, data) = (dir.path().join("backup"), dir.path().join("data"));
+    let dir = tempfile::tempdir()?;
+    let db = in_memory().await;
+    let running = in_memory().await;
+    let file = dir.path().join("backup");
+    let data = dir.path().join("data");
     db.put("key", "value").await?;
     db.admin().backup(&file).await?;
     running.admin().restore(&file).revision_floor(1 << 50).await?;
@@ -78,7 +81,8 @@ fn data_blocks_do_not_use_crc32c() -> Result<()> {
 
 #[test]
 fn blocking_in_a_callback_is_refused_before_the_call_starts() -> Result<()> {
-    let (db, (send, receive)) = (distkv::builder().open().wait()?, std::sync::mpsc::channel());
+    let db = distkv::builder().open().wait()?;
+    let (send, receive) = std::sync::mpsc::channel();
     let put = db.put("key", "value");
     db.raw().status().on_ready(move || send.send(put.wait()).unwrap());
     assert_eq!(receive.recv().unwrap().unwrap_err().kind(), Kind::WouldDeadlock);

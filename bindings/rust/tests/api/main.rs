@@ -1,6 +1,7 @@
 //! Tests of behaviour specific to the Rust crate. The conformance scripts test the operations themselves.
 #![allow(clippy::unwrap_used)]
 
+mod admin;
 mod cancellation;
 mod lifecycle;
 mod logs;
@@ -14,7 +15,7 @@ use distkv::Db;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn in_memory() -> Db {
-    distkv::builder().open().await.unwrap()
+    distkv::builder().set("partitions", "8").open().await.unwrap()
 }
 
 async fn eventually(mut condition: impl AsyncFnMut() -> bool) {

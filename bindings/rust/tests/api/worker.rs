@@ -48,7 +48,8 @@ async fn dropping_a_worker_uses_no_attempts() -> Result<()> {
     let queue = db.queue("mail");
     queue.put_many(["a", "b", "c"]).await?;
     for round in 0..6 {
-        let (client, started) = (db.node().unwrap().client()?, Barrier::new(4));
+        let client = db.node().unwrap().client()?;
+        let started = Barrier::new(4);
         let work = client.queue("mail").work(async |_| {
             started.wait().await;
             pending::<Result<()>>().await
@@ -67,7 +68,8 @@ async fn dropping_a_worker_uses_no_attempts() -> Result<()> {
 
 #[tokio::test]
 async fn a_handler_continues_after_a_stop_and_its_own_ack() -> Result<()> {
-    let (db, stop) = (in_memory().await, Notify::new());
+    let db = in_memory().await;
+    let stop = Notify::new();
     db.queue("mail").put("a").await?;
     let work = db.work(["bills", "mail"], async |job| {
         stop.notify_one();
@@ -84,7 +86,8 @@ async fn a_handler_continues_after_a_stop_and_its_own_ack() -> Result<()> {
 #[tokio::test]
 async fn closing_the_store_ends_a_spawned_worker() -> Result<()> {
     let db = in_memory().await;
-    let (queue, client) = (db.queue("mail"), db.node().unwrap().client()?);
+    let queue = db.queue("mail");
+    let client = db.node().unwrap().client()?;
     queue.put("a").await?;
     let handler_db = db.clone();
     let work = client.queue("mail").work(async move |job| {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use distkv::{Db, FromJson, Json, Kind, Result, Write};
+use kvcore::api::Expiry;
 
 use crate::{TIMEOUT, in_memory};
 
@@ -45,13 +46,40 @@ async fn an_ignored_error_of_a_write_fails_the_commit() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_call_that_is_not_awaited_fails_the_commit() -> Result<()> {
+    let db = in_memory().await;
+    let committed = db.transact(async |tx| {
+        let _forgotten = tx.delete("stock");
+        tx.put("order", "placed").await
+    });
+    assert_eq!(committed.await.unwrap_err().kind(), Kind::InvalidArgument);
+    assert_eq!(db.count("").await?, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_that_outruns_its_increment_commits_all_or_nothing() -> Result<()> {
+    let db = in_memory().await;
+    for _ in 0..20 {
+        let tx = db.raw().begin_transaction(Default::default())?;
+        tx.put("order".into(), "placed".into(), Expiry::Never)?;
+        let _running = tx.increment("stock".into(), -1, Default::default());
+        let written = if tx.try_commit().await.is_ok() { 2 } else { 0 };
+        assert_eq!(db.count("").await?, written);
+        db.delete("order").await?;
+        db.delete("stock").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_error_of_one_key_fails_the_call() -> Result<()> {
     let db = in_memory().await;
     let lease = db.lease(TIMEOUT).await?;
     lease.revoke().await?;
     let put = || db.put_many([("a", "1"), ("b", "2")]).lease(&lease);
     assert_eq!(put().await.unwrap_err().kind(), Kind::NotFound);
-    assert!(matches!(put().per_key().await?[..], [Err(_), Err(_)]));
+    assert!(matches!(put().by_partition().per_key().await?[..], [Err(_), Err(_)]));
 
     let expiring = db.batch([Write::put("a", "1").ttl(Duration::from_secs(1))]);
     assert_eq!(expiring.await.unwrap_err().kind(), Kind::InvalidArgument);

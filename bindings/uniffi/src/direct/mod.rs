@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 use std::{ptr, slice};
 
 use kvcore::api::{
-    Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision, Transaction,
+    self, Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision, Transaction,
 };
 
 use crate::call::guard;
@@ -125,15 +125,15 @@ impl Call {
         let number = |number: u64| (number, 0, Bytes::new());
         let result = match &self.op {
             Operation::Get(op) => {
-                op.take().map(|it| it.map(|it| it.map(found).unwrap_or_default()))
+                op.take().map(|result| result.map(|entry| entry.map(found).unwrap_or_default()))
             }
-            Operation::Put(op) => op.take().map(|it| it.map(number)),
-            Operation::Read(op) => {
-                op.take().map(|it| it.map(|it| it.map_or(number(0), |value| (1, 0, value))))
-            }
-            Operation::Attempt(op) => {
-                op.take().map(|it| it.map(|it| number(it.map_or(0, transaction::into_handle))))
-            }
+            Operation::Put(op) => op.take().map(|result| result.map(number)),
+            Operation::Read(op) => op
+                .take()
+                .map(|result| result.map(|found| found.map_or(number(0), |value| (1, 0, value)))),
+            Operation::Attempt(op) => op
+                .take()
+                .map(|result| result.map(|next| number(next.map_or(0, transaction::into_handle)))),
         };
         let (code, revision, consistency, bytes) = match result {
             None => {
@@ -149,7 +149,8 @@ impl Call {
             }
         };
         let bytes = self.bytes.get_or_init(|| bytes);
-        let (bytes, length) = (bytes.as_ptr(), to_i64(bytes.len()));
+        let length = to_i64(bytes.len());
+        let bytes = bytes.as_ptr();
         Answer { code, revision, consistency, bytes, length }
     }
 
@@ -228,7 +229,15 @@ pub unsafe extern "C" fn distkv_direct_put(
                 copy("value", value, value_length)?,
             )
         };
-        Ok(client.put_with(key, value, given.expiry().try_into()?, None, given.call()?))
+        Ok(client.put(
+            key,
+            value,
+            api::PutOptions {
+                expiry: given.expiry().try_into()?,
+                call: given.call()?,
+                fence: None,
+            },
+        ))
     };
     // SAFETY: the caller guarantees that `answer` is writable.
     unsafe { Call::begin(Operation::Put(start(put)), answer) }

@@ -72,7 +72,7 @@ pub unsafe extern "C" fn distkv_direct_write(
                 copy("value", value, value_length)?,
             )
         };
-        attempt.0.put_with(key, value, attempt.convert_or_fail(options.expiry())?)?;
+        attempt.0.put(key, value, attempt.convert_or_fail(options.expiry())?)?;
         Ok(Op::ready(Ok(0)))
     };
     // SAFETY: the caller guarantees that `answer` is writable.

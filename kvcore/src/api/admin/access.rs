@@ -1,13 +1,14 @@
 //! Administration of users, roles and tokens.
 
+use kvcore_client::Misuse;
+use kvcore_rpc::message;
+use kvcore_state::metadata::AccessList;
+use kvcore_types::Error;
+use kvcore_types::access::{AccessChange, TokenHash, new_token};
+
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::Misuse;
-use crate::node;
-use crate::rpc::message;
-use crate::types::Error;
-use crate::types::access::{AccessChange, AccessList, TokenHash, new_token};
 
 impl Client {
     /// Changes users, roles or tokens. Reachable nodes apply the change before this returns, all others within 2 s.
@@ -50,8 +51,8 @@ impl Client {
     pub fn access_list(&self, options: CallOptions) -> Op<AccessList> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
-            let response = client.request_upgraded(message::ListAccess {}.into(), timeout).await?;
-            node::parse(&message::AccessListed::try_from(response)?.json)
+            let response = client.request(message::ListAccess {}.into(), timeout).await?;
+            kvcore_node::parse(&message::AccessListed::try_from(response)?.json)
         })
     }
 
@@ -65,7 +66,7 @@ impl Client {
         self.start(move |client| async move {
             let json = serde_json::to_vec(&change)
                 .map_err(|error| Error::internal("cannot encode the change").because(error))?;
-            client.request_upgraded(message::ChangeAccess { json: json.into() }.into(), timeout).await?;
+            client.request(message::ChangeAccess { json: json.into() }.into(), timeout).await?;
             if matches!(&change, AccessChange::GrantPrefix { prefix, .. } if Misuse::is_glob(prefix))
             {
                 Misuse::GlobInGrant.warn_async().await;

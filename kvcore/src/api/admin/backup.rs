@@ -1,4 +1,4 @@
-//! Backup, verification, restore and salvage. `docs/recovery.md` explains when to use each.
+//! Backup, verification, restore, salvage and the creation of an archive. `docs/recovery.md` explains when to use each.
 //!
 //! In place of a file, each but salvage takes the URL of an object in a bucket, and each that reads takes an archive.
 
@@ -8,22 +8,24 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::FutureExt;
-
-use crate::api::client::Client;
-use crate::api::config::input::{make_absolute, make_absolute_unless_url};
-use crate::api::execution::op::Op;
-use crate::api::execution::runtime::Runtime;
-use crate::api::process::{fork, system};
-use crate::backup::{
+use kvcore_archive::CreatedArchive;
+use kvcore_archive::backup::{
     BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, Reader,
     RestoreOptions, Source,
 };
-use crate::client::{PrefixRestoreOptions, RestoredPrefix};
-use crate::types::{Error, Kind, Result};
-use crate::{archive, node};
+use kvcore_client::{PrefixRestoreOptions, RestoredPrefix};
+use kvcore_types::{Error, Kind, Result};
+
+use crate::api::client::Client;
+use crate::api::config::input::{check_directory, make_absolute, make_absolute_unless_url};
+use crate::api::execution::op::Op;
+use crate::api::execution::runtime::Runtime;
+use crate::api::process::{fork, system};
 
 /// How long a cancelled restore may take to stop and clean up.
 const CLEANUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
+/// How long a request to an archive on a hung volume is waited for once more.
+const REQUEST_CLEANUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 impl Client {
     /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the start.
@@ -32,7 +34,7 @@ impl Client {
     /// # Errors
     /// `PermissionDenied` unless the caller has the role `admin` or `distkv:backup`; `InvalidArgument` for a file that cannot be created, is
     /// being written, or exists and is not a backup; `Unavailable` or `Timeout` if a partition is unavailable, or if a
-    /// node stops during a backup to a stream; `Unsupported` if a node is too old; `StorageFull`, `Closed`, `Cancelled`.
+    /// node stops during a backup to a stream; `StorageFull`, `Closed`, `Cancelled`.
     pub fn backup(
         &self,
         destination: impl Into<Destination>,
@@ -56,8 +58,8 @@ impl Client {
     /// an interruption, call this again.
     ///
     /// # Errors
-    /// As [`verify_backup`]; `InvalidArgument` if the cluster has been written to, or has fewer partitions than the backup;
-    /// `PermissionDenied` unless the caller is an administrator; `Unsupported` below feature level 5; as [`put`](Client::put).
+    /// As [`verify_backup`]; `InvalidArgument` if the cluster has been written to;
+    /// `PermissionDenied` unless the caller is an administrator; as [`put`](Client::put).
     pub fn restore(&self, mut path: PathBuf, options: RestoreOptions) -> Op<BackupInfo> {
         make_absolute_unless_url(&mut path);
         let timeout = options.timeout.unwrap_or(self.default_timeout());
@@ -97,7 +99,32 @@ pub fn backup_origin(path: &Path) -> Result<BackupOrigin> {
 
 /// For the CLI: whether a path names something in a bucket, or an archive's directory. Blocks.
 pub fn is_archived(path: &Path) -> bool {
-    archive::is_archived(path)
+    kvcore_archive::is_archived(path)
+}
+
+/// Makes a location the archive of the clusters with a name, and checks that its store supports what they need. A new
+/// cluster refuses any other location. It takes the URL of a bucket that exists, or a directory whose parent does.
+/// Repeating it is harmless, also while the cluster runs.
+///
+/// # Errors
+/// `WrongCluster` if it is the archive of another name; `InvalidArgument` for an invalid name or location; `Unsupported`
+/// if the store lacks conditional writes or hard links; `PermissionDenied`, `Unavailable`.
+pub fn create_archive(mut location: PathBuf, cluster_name: &str) -> Op<CreatedArchive> {
+    if location.as_os_str().is_empty() {
+        let cause = "the archive's location is empty; name a bucket or a directory";
+        return Op::ready(Err(Error::invalid_argument(cause)));
+    }
+    make_absolute_unless_url(&mut location);
+    let runtime = match Runtime::start("distkv-archive", 1) {
+        Ok(runtime) => runtime,
+        Err(error) => return Op::ready(Err(error)),
+    };
+    let name = cluster_name.to_owned();
+    let create = async move { kvcore_archive::create(&location, &name).await };
+    Op::spawn_with_finalizer(&runtime.handle().clone(), create.boxed(), move |result| {
+        runtime.shutdown(REQUEST_CLEANUP_TIMEOUT);
+        result
+    })
 }
 
 /// Reads a backup completely, and checks it.
@@ -122,6 +149,9 @@ pub fn restore(
     mut data_dir: PathBuf,
     options: RestoreOptions,
 ) -> Op<BackupInfo> {
+    if let Err(error) = check_directory("data_dir", &data_dir) {
+        return Op::ready(Err(error));
+    }
     make_absolute(&mut data_dir);
     fork::install_handlers();
     if let Err(error) =
@@ -129,9 +159,10 @@ pub fn restore(
     {
         return Op::ready(Err(error));
     }
-    let (at, progress) = (options.at, options.progress.clone());
+    let at = options.at;
+    let progress = options.progress.clone();
     let restore: Work = Box::new(move |source, proceed| {
-        node::restore(source, &data_dir, &options, &system::environment(), proceed)
+        kvcore_node::restore(source, &data_dir, &options, &system::environment(), proceed)
     });
     run_offline(source.into(), at, progress, restore)
 }
@@ -143,9 +174,9 @@ pub fn restore(
 /// `InvalidArgument` for a directory that is missing, in use or not a data directory; `WrongCluster` if they belong to
 /// different clusters; `Corruption` if no partition can be read; `Unsupported` if a newer version wrote one.
 #[cfg(feature = "rocksdb")]
-pub fn salvage(data_dirs: &[PathBuf]) -> Result<node::Salvage> {
+pub fn salvage(data_dirs: &[PathBuf]) -> Result<kvcore_node::Salvage> {
     let data_dirs: Vec<_> = data_dirs.iter().map(|dir| crate::api::resolve_path(dir)).collect();
-    node::Salvage::open(&data_dirs, system::environment().clock.wall_ms())
+    kvcore_node::Salvage::open(&data_dirs, system::environment().clock.wall_ms())
 }
 
 /// Reads a backup. It reports its progress, and stops if that returns an error.
@@ -167,8 +198,8 @@ fn run_offline(
     };
     let run = async move {
         let copy = match &source {
-            Source::File(path) => archive::download(path, at).await?,
-            Source::Stream(_) if at.is_some() => return Err(archive::no_history()),
+            Source::File(path) => kvcore_archive::download(path, at).await?,
+            Source::Stream(_) if at.is_some() => return Err(kvcore_archive::no_history()),
             Source::Stream(_) => None,
         };
         let source = copy.map_or(source, |file| Source::Stream(Box::new(file)));
@@ -181,7 +212,7 @@ fn run_offline(
                 .map(drop)
                 .ok_or_else(|| Error::new(Kind::Cancelled, "the operation was cancelled"))
         };
-        crate::raft::blocking(move || work(source, &proceed)).await
+        kvcore_runtime::blocking(move || work(source, &proceed)).await
     };
     Op::spawn_with_finalizer(&runtime.handle().clone(), run.boxed(), move |result| {
         runtime.shutdown(CLEANUP_TIMEOUT);

@@ -1,14 +1,15 @@
 //! Cluster administration methods of `Client`: status, membership, rebalancing and upgrades.
 
+use kvcore_node::{
+    HealthReport, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus,
+};
+use kvcore_rpc::message::{self, manage};
+use kvcore_types::config::{Rescale, Retune, Tuning, weight_milli};
+use kvcore_types::{Error, Kind, NodeId, PartitionId, Result};
+
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::node::{
-    self, HealthReport, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus,
-};
-use crate::rpc::message::{self, manage};
-use crate::types::config::{Rescale, Retune, Tuning, weight_milli};
-use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
 impl Client {
     /// Returns the status of the responding node and its cluster. For a shared store, that is the directory's node.
@@ -23,7 +24,7 @@ impl Client {
         self.start(move |client| async move {
             let response =
                 client.call_endpoint(message::Describe::default().into(), timeout).await?;
-            Ok(node::parse::<Report>(&message::Described::try_from(response)?.json)?.status)
+            Ok(kvcore_node::parse::<Report>(&message::Described::try_from(response)?.json)?.status)
         })
     }
 
@@ -38,12 +39,10 @@ impl Client {
     /// Returns replicas and leaders per node, and the replica moves in progress.
     ///
     /// # Errors
-    /// As [`status`](Client::status); `Unsupported` from a node of an older version.
+    /// As [`status`](Client::status).
     pub fn ring(&self) -> Op<RingStatus> {
         self.report(true, |report| {
-            report.ring.ok_or_else(|| {
-                Error::new(Kind::Unsupported, "the node does not support ring status; upgrade it")
-            })
+            report.ring.ok_or_else(|| Error::internal("the node's report lacks the ring status"))
         })
     }
 
@@ -58,7 +57,9 @@ impl Client {
         without: Vec<NodeId>,
         options: CallOptions,
     ) -> Op<Plan> {
-        self.request_plan(with, without, None, &options, |planned, _| node::parse(&planned.json))
+        self.request_plan(with, without, None, &options, |planned| {
+            kvcore_node::parse(&planned.json)
+        })
     }
 
     pub(in crate::api) fn request_plan<T: Send + 'static>(
@@ -67,7 +68,7 @@ impl Client {
         without: Vec<NodeId>,
         change: Option<Rescale>,
         options: &CallOptions,
-        parse: fn(message::Planned, bool) -> Result<T>,
+        parse: fn(message::Planned) -> Result<T>,
     ) -> Op<T> {
         let timeout = self.timeout(options);
         let newcomer = |member: Newcomer| {
@@ -78,7 +79,7 @@ impl Client {
         let without = without.into_iter().map(|node| node.0).collect();
         self.start(move |client| async move {
             let request = message::Plan { with: with?, without, rescale: change.map(Into::into) };
-            parse(client.request(request.into(), timeout).await?.try_into()?, change.is_some())
+            parse(client.request(request.into(), timeout).await?.try_into()?)
         })
     }
 
@@ -96,7 +97,7 @@ impl Client {
     /// if it is not leaving.
     ///
     /// # Errors
-    /// `NotFound` if it has already left; `Unsupported` below feature level 11; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
+    /// `NotFound` if it has already left; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
     pub fn cancel_leave(&self, node: NodeId, options: CallOptions) -> Op<()> {
         self.manage(manage::Action::CancelLeave(message::Leave { node: node.0 }), &options)
     }
@@ -132,7 +133,9 @@ impl Client {
             dead_node_timeout_ms: change.dead_node_timeout_ms,
             max_dead_milli: change.max_dead_milli,
         };
-        self.manage_with(manage::Action::Tune(tune), &options, |reply| node::parse(&reply.tuning))
+        self.manage_with(manage::Action::Tune(tune), &options, |reply| {
+            kvcore_node::parse(&reply.tuning)
+        })
     }
 
     /// Returns the cluster's problems, one sentence each. Empty if every member responds and every replica is up to
@@ -198,8 +201,7 @@ impl Client {
     ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
-            let response =
-                client.request_upgraded(message::Check { without }.into(), timeout).await?;
+            let response = client.request(message::Check { without }.into(), timeout).await?;
             message::Checked::try_from(response).and_then(extract)
         })
     }
@@ -229,9 +231,9 @@ impl Client {
     ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
-            let response =
-                client.request_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
-            let status: UpgradeStatus = node::parse(&message::Upgraded::try_from(response)?.json)?;
+            let response = client.request(message::Upgrade { finalize }.into(), timeout).await?;
+            let status: UpgradeStatus =
+                kvcore_node::parse(&message::Upgraded::try_from(response)?.json)?;
             if finalize {
                 status.check_finalized()?;
             }
@@ -261,7 +263,7 @@ impl Client {
         self.start(move |client| async move {
             let request = message::Describe { ring, scaling: false };
             let response = client.request(request.into(), timeout).await?;
-            extract(node::parse(&message::Described::try_from(response)?.json)?)
+            extract(kvcore_node::parse(&message::Described::try_from(response)?.json)?)
         })
     }
 }

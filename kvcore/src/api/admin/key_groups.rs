@@ -1,11 +1,11 @@
 //! The methods of `Client` for key groups.
 
 use bytes::Bytes;
+use kvcore_types::key_groups::Colocation;
 
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::types::key_groups::Colocation;
 
 impl Client {
     /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte
@@ -14,7 +14,7 @@ impl Client {
     ///
     /// # Errors
     /// `InvalidArgument` if the prefix has keys, is reserved or overlaps another rule; `PermissionDenied` without the admin
-    /// role; `Unsupported` below feature level 9; `Unavailable` and `Timeout`, after which it can be repeated.
+    /// role; `Unavailable` and `Timeout`, after which it can be repeated.
     pub fn colocate(&self, prefix: Bytes, segments: u32, options: CallOptions) -> Op<()> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move { client.colocate(prefix, segments, timeout).await })

@@ -3,19 +3,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvcore_client::Misuse;
+use kvcore_node::{
+    ClientList, CompactionStatus, Disconnected, LeaseList, LockList, QuotaList, RecoveryReport,
+    Top, Usage,
+};
+use kvcore_rpc::convert;
+use kvcore_rpc::message::{self, operate::Action};
+use kvcore_types::NodeId;
+use kvcore_types::expiry::{Fence, LeaseId};
 use serde::de::DeserializeOwned;
 
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::Misuse;
-use crate::node::{
-    self, ClientList, CompactionStatus, Disconnected, LeaseList, LockList, QuotaList, Top, Usage,
-};
-use crate::rpc::convert;
-use crate::rpc::message::{self, operate::Action};
-use crate::types::NodeId;
-use crate::types::expiry::{Fence, LeaseId};
 
 impl Client {
     /// Keys and bytes under a prefix, by sub-prefix up to the next `separator`. Large amounts are estimated. Like the
@@ -127,7 +128,7 @@ impl Client {
     /// Limits a user's operations per second on each node, or removes the limit. Beyond it, calls get `Overloaded`.
     ///
     /// # Errors
-    /// `NotFound`; `InvalidArgument` for 0; `TooLarge` above 256 users; `Unsupported` below feature level 10; as [`usage`](Client::usage).
+    /// `NotFound`; `InvalidArgument` for 0; `TooLarge` above 256 users; as [`usage`](Client::usage).
     pub fn set_rate_quota(
         &self,
         user: &str,
@@ -142,6 +143,7 @@ impl Client {
     /// The prefix is literal: one with `*` is accepted with a warning.
     ///
     /// # Errors
+    /// `InvalidArgument` for a size if the prefix's quota has exemptions, which only removing the quota drops;
     /// `TooLarge` above 64 prefixes, or for one of more than 256 bytes; as [`set_rate_quota`](Client::set_rate_quota).
     pub fn set_size_quota(
         &self,
@@ -154,13 +156,14 @@ impl Client {
         self.set_quota(action, is_glob, &options)
     }
 
-    /// As [`set_size_quota`](Client::set_size_quota), but keys are evicted instead of puts being refused: first those nearest
-    /// to their expiry. Keys with a prefix in `keep` are neither counted nor evicted. Setting the quota again adds to those
-    /// prefixes, of which it has the latest 16.
+    /// As [`set_size_quota`](Client::set_size_quota), but keys are evicted instead of puts being refused, oldest write
+    /// first. Keys with a prefix in `keep` are neither counted nor evicted. Setting the quota again adds to those
+    /// prefixes. To take one away, remove the quota and set it with the others.
     ///
     /// # Errors
-    /// `InvalidArgument` for a prefix that is empty or begins with `_`, or one in `keep` that does not extend it; `Unsupported`
-    /// below feature level 18; as [`set_size_quota`](Client::set_size_quota).
+    /// `InvalidArgument` for a prefix that is empty or begins with `_`, or one in `keep` that does not extend it;
+    /// `TooLarge` if the quota would have more than 16 to keep;
+    /// as [`set_size_quota`](Client::set_size_quota).
     pub fn set_evicting_quota(
         &self,
         prefix: Bytes,
@@ -180,6 +183,18 @@ impl Client {
         self.set_quota(Action::EvictingQuota(request), false, &CallOptions::default())
     }
 
+    /// Ends a cluster of ephemeral nodes that has lost a quorum for good. The survivors save their data in the archive, and
+    /// start again as new nodes, which recover from it. The timeout is for reaching a survivor; the rest may take an hour.
+    /// After an error, the call can be repeated.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the cluster has its quorums, has no archive or is not ephemeral; those of the archive; as
+    /// [`usage`](Client::usage).
+    pub fn recover(&self, options: CallOptions) -> Op<RecoveryReport> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move { kvcore_node::parse(&client.recover(timeout).await?) })
+    }
+
     fn set_quota(&self, action: Action, is_glob: bool, options: &CallOptions) -> Op<()> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
@@ -197,8 +212,8 @@ impl Client {
         options: &CallOptions,
     ) -> Op<T> {
         let timeout = self.timeout(options);
-        self.start(
-            move |client| async move { node::parse(&client.operate(action, timeout).await?) },
-        )
+        self.start(move |client| async move {
+            kvcore_node::parse(&client.operate(action, timeout).await?)
+        })
     }
 }

@@ -1,17 +1,15 @@
 //! Paths, durations and endpoints as users write them, for the CLI and all bindings.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use crate::types::config::{Bucket, check_address};
-use crate::types::os::warn_of_usage;
-use crate::types::{Error, Result};
+use chrono::{DateTime, FixedOffset};
+use kvcore_types::config::{Bucket, check_address, is_url};
+use kvcore_types::{Error, Result};
 
-/// Makes a path absolute. A first component `~` means the home directory, unless the literal path names a file or a
-/// directory that is not empty.
+/// Makes a path absolute. A first component `~` means the home directory; `./~` is a directory of that name.
 pub fn resolve_path(path: &Path) -> PathBuf {
-    let path = expand_home(path, std::env::home_dir, has_content);
+    let path = expand_home(path, std::env::home_dir);
     std::path::absolute(&path).unwrap_or(path)
 }
 
@@ -28,63 +26,44 @@ pub(in crate::api) fn make_absolute_unless_url(path: &mut PathBuf) {
     }
 }
 
-fn has_content(path: &Path) -> bool {
-    path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
-}
-
-fn expand_home(
-    path: &Path,
-    home: impl FnOnce() -> Option<PathBuf>,
-    has_content: impl FnOnce(&Path) -> bool,
-) -> PathBuf {
-    let rest = path.strip_prefix("~").ok().filter(|_| !has_content(path));
+fn expand_home(path: &Path, home: impl FnOnce() -> Option<PathBuf>) -> PathBuf {
+    let rest = path.strip_prefix("~").ok();
     rest.and_then(|rest| Some(home()?.join(rest))).unwrap_or_else(|| path.to_owned())
 }
 
-/// Parses a number of seconds, such as `0.25`, or a duration with units, such as `250ms` or `1h30m`.
+/// Refuses a URL in place of a directory, which would be created on the local disk. `name` begins the error's sentence.
+///
+/// # Errors
+/// `InvalidArgument`. It does not quote the URL, which may hold a credential.
+#[doc(hidden)]
+pub fn check_directory(name: &str, path: &Path) -> Result<()> {
+    if is_url(path) {
+        return Err(Error::invalid_argument(format!(
+            "{name} is a URL; give the path of a local directory. Only archive and the file of a backup can be in a bucket"
+        )));
+    }
+    Ok(())
+}
+
+/// Parses a number of seconds, such as `0.25`, or a duration with units, such as `250ms` or `1h30m`. The unit `M` is
+/// refused, since people write it for minutes as well as for months.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(text).ok().inspect(|_| warn_of_months(text)),
+        Err(_) if text.contains('M') => None,
+        Err(_) => humantime::parse_duration(text).ok(),
     }
 }
 
-/// Warns once in each process, because a value is parsed several times.
-fn warn_of_months(text: &str) {
-    static WARNED: AtomicBool = AtomicBool::new(false);
-    if has_month_symbol(text) && !WARNED.swap(true, Ordering::Relaxed) {
-        warn_of_usage(&format!(
-            "`M` in the duration `{}` means months; write `m` for minutes, or `months`",
-            text.escape_debug()
-        ));
-    }
-}
-
-fn has_month_symbol(text: &str) -> bool {
-    text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M")
-}
-
-/// Parses an RFC 3339 time, such as `2030-01-31T09:30:00Z` or `2030-01-31T10:30:00+01:00`, or a duration with units and
-/// `ago`. A time without an offset is refused, since it would be read in the wrong zone.
+/// Parses a time with its offset, such as `2030-01-31T09:30:00Z`, `2030-01-31 09:30:00 UTC` or
+/// `2030-01-31 10:30:00 +0100`, or a duration with units and `ago`. A time without an offset is refused, since it would
+/// be read in the wrong zone.
 pub fn parse_time(text: &str) -> Option<SystemTime> {
     if let Some(duration) = text.trim().strip_suffix("ago").map(str::trim) {
         let duration = parse_duration(duration).filter(|_| duration.parse::<f64>().is_err())?;
         return SystemTime::now().checked_sub(duration);
     }
-    let text = text.trim().replacen(' ', "T", 1).to_ascii_uppercase();
-    if text.ends_with('Z') {
-        return humantime::parse_rfc3339(&text).ok();
-    }
-    let (local, offset) = text.split_at_checked(text.len().checked_sub("+00:00".len())?)?;
-    let (sign, offset) = offset.split_at_checked(1)?;
-    let offset = humantime::parse_rfc3339(&format!("1970-01-01T{offset}:00Z")).ok()?;
-    let offset = offset.duration_since(SystemTime::UNIX_EPOCH).ok()?;
-    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?;
-    match sign {
-        "+" => local.checked_sub(offset),
-        "-" => local.checked_add(offset),
-        _ => None,
-    }
+    text.parse::<DateTime<FixedOffset>>().ok().map(SystemTime::from)
 }
 
 /// The `HOST:PORT` of an endpoint, which may be written as an `http://` or `https://` URL.
@@ -130,15 +109,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leading_tilde_is_the_home_directory_unless_the_literal_path_has_content() {
-        let expand = |path: &str, exists| {
-            expand_home(Path::new(path), || Some("/home/ada".into()), |_| exists)
-        };
-        assert_eq!(expand("~/data", false), Path::new("/home/ada/data"));
-        assert_eq!(expand("~", false), Path::new("/home/ada"));
-        assert_eq!(expand("~/data", true), Path::new("~/data"));
+    fn a_leading_tilde_is_the_home_directory() {
+        let expand = |path: &str| expand_home(Path::new(path), || Some("/home/ada".into()));
+        assert_eq!(expand("~/data"), Path::new("/home/ada/data"));
+        assert_eq!(expand("~"), Path::new("/home/ada"));
         for literal in ["./~/data", "~data", "data/~", "/~"] {
-            assert_eq!(expand(literal, false), Path::new(literal));
+            assert_eq!(expand(literal), Path::new(literal));
         }
     }
 
@@ -155,9 +131,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_capital_m_is_taken_for_a_mistake() {
-        assert!(has_month_symbol("10M") && has_month_symbol("1h 30M"));
-        assert!(!["10m", "10months", "5ms", "10"].into_iter().any(has_month_symbol));
+    fn minutes_and_months_are_not_confused() {
+        assert_eq!(parse_duration("10m"), Some(Duration::from_secs(600)));
+        assert!(parse_duration("2months").unwrap() > Duration::from_secs(59 * 86_400));
+        for text in ["10M", "1h 30M", "5MS"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+        assert_eq!(parse_time("10M ago"), None);
     }
 
     #[test]
@@ -168,6 +148,8 @@ mod tests {
             "1970-01-02 09:00:00.000z",
             "1970-01-02T10:30:00+01:30",
             "1970-01-02 04:00:00-05:00",
+            "1970-01-02 09:00:00 UTC",
+            " 1970-01-02 10:00:00 +0100 ",
         ] {
             assert_eq!(parse_time(text), expected, "{text}");
         }

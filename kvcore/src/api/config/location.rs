@@ -4,13 +4,13 @@
 
 use std::path::{Path, PathBuf};
 
+use kvcore_node::SharedFile;
+use kvcore_types::config::{SECRET_PREFIX, check_address};
+use kvcore_types::{Error, Result};
 use percent_encoding::percent_decode_str;
 
 use super::input::resolve_path;
 use super::settings::{Setting, SettingScope, SettingValue, Settings};
-use crate::node::SharedFile;
-use crate::types::config::{SECRET_PREFIX, check_address};
-use crate::types::{Error, Result};
 
 const SCHEME: &str = "distkv://";
 const NO_SECRET: &str = "it must not hold the secret, because frameworks log their URLs; put that in a file, and use secret_file=FILE";
@@ -65,8 +65,10 @@ impl Location {
     /// Whether opening this location starts an ephemeral node, unless another setting is refused.
     #[doc(hidden)]
     pub fn is_ephemeral(&self) -> bool {
-        let value = |wanted| self.settings.iter().find(|(name, _)| *name == wanted).map(|it| &it.1);
-        value("ephemeral").map_or(value("peers").is_some(), |it| *it == true.into())
+        let value = |wanted| {
+            self.settings.iter().find(|(name, _)| *name == wanted).map(|setting| &setting.1)
+        };
+        value("ephemeral").map_or(value("peers").is_some(), |given| *given == true.into())
     }
 
     fn directory(&self) -> Option<&Path> {
@@ -80,7 +82,7 @@ impl Location {
     pub(in crate::api) fn apply(&self, settings: &mut Settings) -> Result<()> {
         settings.set_some("data_dir", self.directory().map(Path::to_owned))?;
         if self.settings.iter().any(|(name, _)| *name == "secret_file") {
-            settings.credentials.tls.secret = None;
+            settings.client.tls.secret = None;
         }
         self.settings.iter().try_for_each(|(name, value)| settings.set(name, value.clone()))
     }

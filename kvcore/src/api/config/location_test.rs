@@ -1,8 +1,9 @@
 use std::time::Duration;
 
+use kvcore_types::Kind;
+
 use super::*;
 use crate::api::{Client, ClientOptions};
-use crate::types::Kind;
 
 #[test]
 fn a_location_is_a_directory_or_endpoints() {
@@ -29,9 +30,9 @@ fn url_settings_override_the_given_ones() {
     let location = Location::parse("distkv://a:1?timeout=250ms&tls_ca=/a%26b+c&token=t").unwrap();
     location.apply(&mut settings).unwrap();
     assert_eq!(settings.client.timeout, Duration::from_millis(250));
-    assert_eq!(settings.credentials.tls.ca, Some("/a&b+c".into()));
-    assert_eq!(settings.credentials.tls.key, Some("key".into()));
-    assert_eq!(settings.credentials.token.as_deref(), Some("t"));
+    assert_eq!(settings.client.tls.ca, Some("/a&b+c".into()));
+    assert_eq!(settings.client.tls.key, Some("key".into()));
+    assert_eq!(settings.client.token.as_deref(), Some("t"));
 }
 
 #[test]
@@ -103,7 +104,8 @@ fn a_generated_secret_is_refused_anywhere() {
 
 #[test]
 fn a_location_knows_whether_its_node_is_ephemeral() {
-    for query in ["", "ephemeral=true", "peers=a:1", "peers=a:1&ephemeral=false", "join=a:1"] {
+    let service = "peers=a:1&cluster_name=shop&archive=/archive";
+    for query in ["", "ephemeral=true", service, "peers=a:1&ephemeral=false", "join=a:1"] {
         let location = Location::parse(&format!("distkv:///d?secret_file=s&{query}")).unwrap();
         let mut settings = Settings::default();
         location.apply(&mut settings).unwrap();

@@ -1,11 +1,10 @@
-//! Options for clients, calls and scans.
+//! Options for calls and scans.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::client::{Query, key_range};
-use crate::types::{Consistency, Error, Freshness, Limits, Result, Revision};
+use kvcore_client::{Query, key_range};
+use kvcore_types::{Consistency, Error, Freshness, Result, Revision};
 
 /// Which replica serves a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -101,27 +100,6 @@ impl ScanOptions {
                 nearest: self.prefer == Prefer::Nearest,
             },
             timeout: self.timeout.unwrap_or(timeout),
-        }
-    }
-}
-
-/// Options of a client.
-#[derive(Clone, Debug)]
-pub struct ClientOptions {
-    /// Default timeout of calls, capped at a day. Default: 5 s.
-    pub timeout: Duration,
-    /// Total timeout for connecting. Default: 5 s.
-    pub connect_timeout: Duration,
-    /// Limits. Default: the highest allowed.
-    pub limits: Limits,
-}
-
-impl Default for ClientOptions {
-    fn default() -> Self {
-        ClientOptions {
-            timeout: Duration::from_secs(5),
-            connect_timeout: Duration::from_secs(5),
-            limits: Limits::default(),
         }
     }
 }

@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use kvcore_rpc::secret_ca_bundle;
+use kvcore_types::config::{NodeConfig, Timers};
+use kvcore_types::{Error, Result};
 
+use super::client_options::ClientOptions;
 use super::input::{make_absolute, parse_duration};
-use super::options::ClientOptions;
-use super::settings_table::TABLE;
-use crate::rpc::secret_ca_bundle;
-use crate::types::config::{Credentials, NodeOptions, Timers};
-use crate::types::{Error, Result};
 
 /// What a setting applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +57,9 @@ impl SettingType {
             Self::Bool => "true or false",
             Self::Integer => "an integer",
             Self::Float => "a number",
-            Self::Seconds => "a non-negative number of seconds, or a duration such as 250ms",
+            Self::Seconds => {
+                "a non-negative number of seconds, or a duration such as 250ms, 10m or 2months"
+            }
             Self::Bytes => "a size such as 1048576 or 512MiB",
             Self::Addresses => "a list of HOST:PORT",
         }
@@ -146,12 +147,6 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// The settings that apply to `scope`; [`SettingScope::Both`] lists all of them.
-    pub fn all(scope: SettingScope) -> impl Iterator<Item = &'static Setting> {
-        let both = SettingScope::Both;
-        TABLE.iter().filter(move |row| scope == both || row.scope == both || row.scope == scope)
-    }
-
     /// Looks up a setting.
     ///
     /// # Errors
@@ -214,14 +209,13 @@ impl Setting {
     }
 }
 
-/// Builds a [`NodeOptions`] or [`ClientOptions`] from the named settings in [`Setting::all`].
+/// Builds a [`NodeConfig`] or [`ClientOptions`] from the named settings in [`Setting::all`].
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     scope: SettingScope,
-    pub(in crate::api) node: NodeOptions,
+    pub(in crate::api) node: NodeConfig,
+    /// Its TLS files and cluster name apply to nodes too.
     pub(in crate::api) client: ClientOptions,
-    /// The TLS files and the cluster name apply to nodes too.
-    pub(in crate::api) credentials: Credentials,
     /// Whether `listen`, `peers` or `same_user_only` was set explicitly.
     pub(in crate::api) access_is_explicit: bool,
     pub(in crate::api) heartbeat_interval: Option<Duration>,
@@ -230,6 +224,7 @@ pub struct Settings {
     /// The defaults of these depend on `peers`.
     pub(in crate::api) ephemeral: Option<bool>,
     pub(in crate::api) local_reads: Option<bool>,
+    pub(in crate::api) start_timeout: Option<Duration>,
 }
 
 impl Settings {
@@ -287,11 +282,12 @@ impl Settings {
     /// The configuration for a node.
     ///
     /// # Errors
-    /// `InvalidArgument` for timers out of range, or `peers` without TLS. Other ranges are validated when the node starts.
-    pub fn node_config(&self) -> Result<NodeOptions> {
+    /// `InvalidArgument` for timers out of range, or `peers` without TLS or with neither `archive` nor `ephemeral`. Other
+    /// ranges are validated when the node starts.
+    pub fn node_config(&self) -> Result<NodeConfig> {
         let mut options = self.node.clone();
-        options.tls = self.credentials.tls.clone();
-        options.cluster_name = self.credentials.cluster_name.clone();
+        options.tls = self.client.tls.clone();
+        options.cluster_name = self.client.cluster_name.clone();
         options.timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
         self.apply_peers(&mut options)?;
         Ok(options)
@@ -303,7 +299,7 @@ impl Settings {
     /// `InvalidArgument` without a usable secret.
     #[doc(hidden)]
     pub fn secret_ca_bundle(&self) -> Result<String> {
-        let mut tls = self.credentials.tls.clone();
+        let mut tls = self.client.tls.clone();
         tls.paths().for_each(make_absolute);
         secret_ca_bundle(&tls)
     }
@@ -313,11 +309,12 @@ impl Settings {
         self.client.clone()
     }
 
-    /// The configuration for the `open` of the bindings: unless `listen` or `peers` is set, the store serves only this OS user.
+    /// The configuration for the `open` of the bindings: unless `listen` or `peers` is set, the store is a local one, which refuses a
+    /// copy of a member's directory.
     ///
     /// # Errors
     /// As [`node_config`](Settings::node_config).
-    pub fn store_config(&self) -> Result<NodeOptions> {
+    pub fn store_config(&self) -> Result<NodeConfig> {
         let mut options = self.node_config()?;
         options.same_user_only |= !self.access_is_explicit;
         Ok(options)
@@ -326,8 +323,9 @@ impl Settings {
 
 #[cfg(test)]
 mod tests {
+    use kvcore_types::Kind;
+
     use super::*;
-    use crate::types::Kind;
 
     #[test]
     fn text_is_parsed_by_type() {

@@ -1,18 +1,29 @@
 //! The table of named settings. A new row is available in every language, and a node's row also in `distkv serve`.
 
-use super::settings::{Apply, Setting, SettingScope};
-use crate::types::config::Secrets;
+use kvcore_types::config::Secrets;
 
-pub(in crate::api) static TABLE: &[Setting] = &[
+use super::settings::{Apply, Setting, SettingScope};
+
+impl Setting {
+    /// The settings that apply to `scope`; [`SettingScope::Both`] lists all of them.
+    pub fn all(scope: SettingScope) -> impl Iterator<Item = &'static Setting> {
+        let both = SettingScope::Both;
+        TABLE.iter().filter(move |row| scope == both || row.scope == both || row.scope == scope)
+    }
+}
+
+static TABLE: &[Setting] = &[
     Setting {
         name: "listen",
         value_name: "IP:PORT",
         help: "Address to listen on; the host is an IP address or localhost, and port 0 picks a \
-               free port",
+               free port. Beyond loopback it needs a secret, TLS or allow_plaintext",
         default: "127.0.0.1:0",
         scope: SettingScope::Node,
         apply: Apply::Text(|s, v| {
-            (s.node.listen, s.node.listen_chosen, s.access_is_explicit) = (v, true, true)
+            s.node.listen = v;
+            s.node.listen_chosen = true;
+            s.access_is_explicit = true;
         }),
     },
     Setting {
@@ -27,9 +38,17 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         name: "data_dir",
         value_name: "DIR",
         help: "Directory for the node's identity, log and state",
-        default: "none; data is kept in memory and lost when the node stops",
+        default: "none; a cluster member then needs in_memory",
         scope: SettingScope::Node,
         apply: Apply::Path(|s, v| s.node.data_dir = Some(v)),
+    },
+    Setting {
+        name: "in_memory",
+        value_name: "BOOL",
+        help: "Keep all data in memory, in place of a data directory; it is lost when the node stops",
+        default: "false",
+        scope: SettingScope::Node,
+        apply: Apply::Bool(|s, v| s.node.in_memory = v),
     },
     Setting {
         name: "join",
@@ -45,10 +64,13 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         value_name: "HOST:PORT,..",
         help: "A name or list for all instances of a service, in place of join; implies listen \
                and http_listen on this machine's address, bootstrap_expect, ephemeral and \
-               local_reads, and needs a secret or TLS",
+               local_reads. It needs a secret or TLS, and an archive unless ephemeral is given",
         default: "none",
         scope: SettingScope::Node,
-        apply: Apply::Addresses(|s, v| (s.peers, s.access_is_explicit) = (Some(v), true)),
+        apply: Apply::Addresses(|s, v| {
+            s.peers = Some(v);
+            s.access_is_explicit = true;
+        }),
     },
     Setting {
         name: "cluster_name",
@@ -57,7 +79,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                names refuse each other",
         default: "none",
         scope: SettingScope::Both,
-        apply: Apply::Text(|s, v| s.credentials.cluster_name = Some(v)),
+        apply: Apply::Text(|s, v| s.client.cluster_name = Some(v)),
     },
     Setting {
         name: "bootstrap",
@@ -82,11 +104,9 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         value_name: "PARTITIONS",
         help: "Partitions of a new cluster: auto starts with one and splits it when that helps; with \
                a number, a power of two, they do not split by themselves",
-        default: "8 (auto if ephemeral), or that of the existing cluster",
+        default: "auto, or that of the existing cluster",
         scope: SettingScope::Node,
-        apply: Apply::CountOrAuto(|s, v| {
-            (s.node.founding.partitions, s.node.auto_partitions) = (v, v.is_none())
-        }),
+        apply: Apply::CountOrAuto(|s, v| s.node.founding.partitions = v),
     },
     Setting {
         name: "replication_factor",
@@ -109,7 +129,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
         name: "feature_level",
         value_name: "LEVEL",
-        help: "Feature level of a new cluster; a lower one lets older versions join",
+        help: "Feature level of a new cluster; the previous release's level lets that release join",
         default: "the highest supported",
         scope: SettingScope::Node,
         apply: Apply::Integer(|s, v| v.try_into().map(|v| s.node.feature_level = Some(v))),
@@ -151,9 +171,9 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         name: "start_timeout",
         value_name: "DURATION",
         help: "Seconds to wait for the node to become ready",
-        default: "60",
+        default: "60, or no limit with peers",
         scope: SettingScope::Node,
-        apply: Apply::Seconds(|s, v| s.node.start_timeout = v),
+        apply: Apply::Seconds(|s, v| s.start_timeout = Some(v)),
     },
     Setting {
         name: "heartbeat_interval",
@@ -312,7 +332,10 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "Timeout in seconds for connecting, and the default timeout of each call",
         default: "5",
         scope: SettingScope::Client,
-        apply: Apply::Seconds(|s, v| (s.client.timeout, s.client.connect_timeout) = (v, v)),
+        apply: Apply::Seconds(|s, v| {
+            s.client.timeout = v;
+            s.client.connect_timeout = v;
+        }),
     },
     Setting {
         name: "secret",
@@ -321,7 +344,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                and gives full access. In a list, the first is used and all are accepted",
         default: "none; plaintext",
         scope: SettingScope::Both,
-        apply: Apply::Text(|s, v| s.credentials.tls.secret = Some(Secrets(v))),
+        apply: Apply::Text(|s, v| s.client.tls.secret = Some(Secrets(v))),
     },
     Setting {
         name: "secret_file",
@@ -329,7 +352,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "File with the secret, or with a list of them, one to a line",
         default: "none",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.secret_file = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.secret_file = Some(v)),
     },
     Setting {
         name: "tls_dir",
@@ -338,7 +361,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                TLS and access control",
         default: "none; plaintext",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.dir = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.dir = Some(v)),
     },
     Setting {
         name: "tls_ca",
@@ -346,7 +369,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "PEM bundle of the trusted CA certificates",
         default: "ca.crt in the TLS directory",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.ca = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.ca = Some(v)),
     },
     Setting {
         name: "tls_cert",
@@ -354,7 +377,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "PEM certificate, followed by any intermediates",
         default: "tls.crt in the TLS directory",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.cert = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.cert = Some(v)),
     },
     Setting {
         name: "tls_key",
@@ -362,7 +385,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "Unencrypted PEM private key",
         default: "tls.key in the TLS directory",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.key = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.key = Some(v)),
     },
     Setting {
         name: "tls_crl",
@@ -370,7 +393,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "Certificate revocation lists, one per CA",
         default: "ca.crl in the TLS directory, if it exists",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.crl = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.crl = Some(v)),
     },
     Setting {
         name: "tls_identities",
@@ -378,7 +401,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "JSON object that maps subject alternative names to users or to `node`",
         default: "identities.json in the TLS directory, if it exists",
         scope: SettingScope::Both,
-        apply: Apply::Path(|s, v| s.credentials.tls.identities = Some(v)),
+        apply: Apply::Path(|s, v| s.client.tls.identities = Some(v)),
     },
     Setting {
         name: "tls_server_name",
@@ -387,7 +410,7 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                nodes that share a certificate",
         default: "the host that is connected to",
         scope: SettingScope::Both,
-        apply: Apply::Text(|s, v| s.credentials.tls.server_name = Some(v)),
+        apply: Apply::Text(|s, v| s.client.tls.server_name = Some(v)),
     },
     Setting {
         name: "token",
@@ -395,12 +418,13 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         help: "A user's token, from `distkv token create`; needs TLS",
         default: "none; the certificate names the user",
         scope: SettingScope::Client,
-        apply: Apply::Text(|s, v| s.credentials.token = Some(v)),
+        apply: Apply::Text(|s, v| s.client.token = Some(v)),
     },
     Setting {
         name: "allow_plaintext",
         value_name: "BOOL",
-        help: "Also use plaintext connections, with full access, while a cluster moves to TLS",
+        help: "Allow plaintext connections, which have full access: beyond loopback, beside TLS \
+               while a cluster moves to it, or with data that last ran with TLS",
         default: "false",
         scope: SettingScope::Node,
         apply: Apply::Bool(|s, v| s.node.allow_plaintext = v),
@@ -408,10 +432,14 @@ pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
         name: "same_user_only",
         value_name: "BOOL",
-        help: "Accept plaintext connections only from local processes of the same OS user",
-        default: "false; true for `open` without listen",
+        help: "Accept plaintext connections only from local processes of the same OS user and root",
+        default: "true on loopback, otherwise false",
         scope: SettingScope::Node,
-        apply: Apply::Bool(|s, v| (s.node.same_user_only, s.access_is_explicit) = (v, true)),
+        apply: Apply::Bool(|s, v| {
+            s.node.same_user_only = v;
+            s.node.all_local_users = !v;
+            s.access_is_explicit = true;
+        }),
     },
     Setting {
         name: "http_listen",

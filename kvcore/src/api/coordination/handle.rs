@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use kvcore_client::Holder;
+use kvcore_types::{Error, Result};
 
 use crate::api::client::Client;
 use crate::api::execution::op::Op;
-use crate::client::{self, Holder};
-use crate::types::{Error, Result};
 
 /// A value with the client that it came from.
 pub(in crate::api) struct Handle<T> {
@@ -36,10 +36,12 @@ impl<T> Handle<T> {
     /// Starts an operation on the value, with the client's default timeout.
     pub(super) fn start<'a, R: Send + 'static, F: Future<Output = Result<R>> + Send + 'static>(
         &'a self,
-        work: impl FnOnce(client::Client, &'a T, Duration) -> F,
+        work: impl FnOnce(kvcore_client::AsyncClient, &'a T, Duration) -> F,
     ) -> Op<R> {
         match self.opened() {
-            Ok(value) => self.client.start(|it| work(it, value, self.client.default_timeout())),
+            Ok(value) => {
+                self.client.start(|client| work(client, value, self.client.default_timeout()))
+            }
             Err(error) => Op::ready(Err(error)),
         }
     }

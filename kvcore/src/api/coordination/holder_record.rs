@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::client::Client;
-use crate::types::holder::HolderRecord;
-use crate::types::{Error, Freshness, Kind, Result, os};
+use kvcore_client::AsyncClient;
+use kvcore_runtime::os;
+use kvcore_types::holder::HolderRecord;
+use kvcore_types::{Error, Freshness, Kind, Result};
 
 const LABEL_BYTES: usize = 256;
 /// The longest that reading the record delays an error.
@@ -25,7 +25,7 @@ pub(super) fn encode(label: Option<String>) -> Result<Bytes> {
 }
 
 /// Adds the current holder of a lock to an error, if it has a record.
-pub(super) async fn name_holder(client: &Client, key: Bytes, error: Error) -> Error {
+pub(super) async fn name_holder(client: &AsyncClient, key: Bytes, error: Error) -> Error {
     match client.get(key, Freshness::default(), READ_TIMEOUT).await.map(|found| found.value) {
         Ok(Some((value, _))) => describe(&value, error),
         _ => error,

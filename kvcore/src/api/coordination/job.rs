@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::OptionFuture;
+use kvcore_client::{Claim, Run};
+use kvcore_types::consumer::JobOutcome;
+use kvcore_types::queue::queue_name;
 
 use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::execution::op::Op;
-use crate::client::{self, Claim, Run};
-use crate::types::consumer::JobOutcome;
-use crate::types::queue::queue_name;
 
 /// A claimed job, by default renewed in the background.
 ///
@@ -22,13 +22,13 @@ use crate::types::queue::queue_name;
 pub struct Job {
     claim: Claim,
     value: Bytes,
-    pub(super) handle: Arc<Handle<client::Job>>,
+    pub(super) handle: Arc<Handle<kvcore_client::Job>>,
     /// For the job of a worker.
     run: Option<Arc<Handle<Run>>>,
 }
 
 impl Job {
-    pub(super) fn new(owner: Client, job: client::Job, run: Option<Run>) -> Job {
+    pub(super) fn new(owner: Client, job: kvcore_client::Job, run: Option<Run>) -> Job {
         let run = run.map(|run| Handle::new(owner.clone(), run));
         Job {
             claim: job.claim.clone(),
@@ -117,7 +117,8 @@ impl Job {
     pub fn lost(&self) -> Op<()> {
         let interrupted = self.run().map(Run::interrupted);
         self.handle.signal(|job| {
-            let (lost, interrupted) = (job.holder.lost(), OptionFuture::from(interrupted));
+            let lost = job.holder.lost();
+            let interrupted = OptionFuture::from(interrupted);
             async move {
                 tokio::select! {
                     biased;
@@ -160,7 +161,8 @@ impl Job {
     fn end(&self, outcome: JobOutcome, delay: Option<Duration>) -> Op<()> {
         self.handle.get().into_iter().for_each(|job| job.holder.record_outcome(&outcome, delay));
         self.handle.start(move |client, job, timeout| {
-            let (job, delay) = (job.clone(), delay.unwrap_or(job.backoff));
+            let delay = delay.unwrap_or(job.backoff);
+            let job = job.clone();
             async move { job.end_with(client.end_job(&job.claim, &outcome, delay, timeout).await) }
         })
     }

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt;
+use kvcore_client::{Holder, Renewal};
+use kvcore_types::Result;
+use kvcore_types::expiry::LeaseId;
 
 use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::{Holder, Renewal};
-use crate::types::Result;
-use crate::types::expiry::LeaseId;
 
-/// The options of [`Client::lease_with`].
+/// The options of [`Client::lease`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LeaseOptions {
@@ -21,6 +21,12 @@ pub struct LeaseOptions {
     pub manual_renewal: bool,
     /// The timeout of creating it. Default: the client's.
     pub timeout: Option<Duration>,
+}
+
+impl From<CallOptions> for LeaseOptions {
+    fn from(call: CallOptions) -> LeaseOptions {
+        LeaseOptions { timeout: call.timeout, ..LeaseOptions::default() }
+    }
 }
 
 /// A lease, by default renewed in the background. When it ends, the keys that were put under it are deleted.
@@ -39,19 +45,13 @@ impl Client {
     /// Creates a lease. It lasts for at least `ttl` after each renewal.
     ///
     /// # Errors
-    /// `InvalidArgument` for a TTL below 100 ms or above 100 years; `TooLarge` if there are too many leases; `Unsupported`
-    /// below feature level 4; otherwise as [`put`](Client::put).
-    pub fn lease(&self, ttl: Duration, options: CallOptions) -> Op<Lease> {
-        self.lease_with(ttl, LeaseOptions { timeout: options.timeout, ..LeaseOptions::default() })
-    }
-
-    /// As [`lease`](Client::lease), with options.
-    ///
-    /// # Errors
-    /// As [`lease`](Client::lease).
-    pub fn lease_with(&self, ttl: Duration, options: LeaseOptions) -> Op<Lease> {
+    /// `InvalidArgument` for a TTL below 100 ms or above 100 years; `TooLarge` if there are too many leases;
+    /// otherwise as [`put`](Client::put).
+    pub fn lease(&self, ttl: Duration, options: impl Into<LeaseOptions>) -> Op<Lease> {
+        let options = options.into();
         let timeout = options.timeout.unwrap_or(self.default_timeout());
-        let (owner, renewal) = (self.clone(), Renewal::manual_if(options.manual_renewal));
+        let owner = self.clone();
+        let renewal = Renewal::manual_if(options.manual_renewal);
         self.start(move |client| async move {
             let (id, holder) = client.lease(ttl, renewal, timeout).await?;
             Ok(Lease { id, ttl, handle: Handle::new(owner, holder) })
@@ -88,6 +88,18 @@ impl Lease {
     /// Completes when [`is_lost`](Lease::is_lost) becomes true.
     pub fn lost(&self) -> Op<()> {
         self.handle.signal(Holder::lost)
+    }
+
+    /// For bindings: whether it is lost and no longer renewed, so that dropping it ends nothing.
+    #[doc(hidden)]
+    pub fn is_over(&self) -> bool {
+        self.handle.opened().map_or(true, Holder::is_over)
+    }
+
+    /// For bindings: completes when [`is_over`](Lease::is_over) becomes true.
+    #[doc(hidden)]
+    pub fn over(&self) -> Op<()> {
+        self.handle.signal(Holder::over)
     }
 
     /// Restarts its TTL.

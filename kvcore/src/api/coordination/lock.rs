@@ -6,6 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kvcore_client::{Holder, Keep, Renewal};
+use kvcore_types::expiry::{ELECTIONS, Fence, LOCKS, lock_key};
+use kvcore_types::{Error, Kind, Result, Revision};
 
 use super::handle::Handle;
 use super::holder_record;
@@ -13,9 +16,6 @@ use super::watch::{Watch, WatchOptions};
 use crate::api::client::{Client, Entry};
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::{self, Holder, Keep, Misuse, Renewal};
-use crate::types::expiry::{ELECTIONS, Fence, LOCKS, lock_key};
-use crate::types::{Error, Kind, Result, Revision};
 
 /// The options of a lock or a campaign.
 #[derive(Clone, Debug, Default)]
@@ -44,16 +44,9 @@ impl Client {
     ///
     /// # Errors
     /// `Conflict` if the lock is still held then; `InvalidArgument` for an empty name, or a TTL below 100 ms or above 100
-    /// years; `Unsupported` below feature level 4; otherwise as [`put`](Client::put).
-    pub fn lock(&self, name: Bytes, ttl: Duration, wait: Option<Duration>) -> Op<Lock> {
-        self.lock_with(name, ttl, wait, LockOptions::default())
-    }
-
-    /// As [`lock`](Client::lock), with options.
-    ///
-    /// # Errors
-    /// As [`lock`](Client::lock); `TooLarge` for a label above 256 bytes.
-    pub fn lock_with(
+    /// years; otherwise as [`put`](Client::put).
+    /// `TooLarge` for a label above 256 bytes.
+    pub fn lock(
         &self,
         name: Bytes,
         ttl: Duration,
@@ -79,27 +72,11 @@ impl Client {
     ///
     /// # Errors
     /// As [`lock`](Client::lock), except for `Conflict`.
-    pub fn try_lock(&self, name: Bytes, ttl: Duration) -> Op<Option<Lock>> {
-        self.try_lock_with(name, ttl, LockOptions::default())
-    }
-
-    /// As [`try_lock`](Client::try_lock), with options.
-    ///
-    /// # Errors
-    /// As [`lock_with`](Client::lock_with), except for `Conflict`.
-    pub fn try_lock_with(
-        &self,
-        name: Bytes,
-        ttl: Duration,
-        options: LockOptions,
-    ) -> Op<Option<Lock>> {
+    pub fn try_lock(&self, name: Bytes, ttl: Duration, options: LockOptions) -> Op<Option<Lock>> {
         self.start(|client| {
             let acquire = self.acquire(client, name, None, ttl, Some(Duration::ZERO), options);
             acquire.map(|acquired| match acquired {
-                Err(error) if error.kind() == Kind::Conflict => {
-                    Misuse::record_failed_try_lock();
-                    Ok(None)
-                }
+                Err(error) if error.kind() == Kind::Conflict => Ok(None),
                 acquired => acquired.map(Some),
             })
         })
@@ -110,21 +87,8 @@ impl Client {
     ///
     /// # Errors
     /// As [`lock`](Client::lock).
+    /// `InvalidArgument` for a label.
     pub fn campaign(
-        &self,
-        name: Bytes,
-        value: Bytes,
-        ttl: Duration,
-        wait: Option<Duration>,
-    ) -> Op<Lock> {
-        self.campaign_with(name, value, ttl, wait, LockOptions::default())
-    }
-
-    /// As [`campaign`](Client::campaign), with options.
-    ///
-    /// # Errors
-    /// As [`lock`](Client::lock); `InvalidArgument` for a label.
-    pub fn campaign_with(
         &self,
         name: Bytes,
         value: Bytes,
@@ -160,7 +124,7 @@ impl Client {
         }
     }
 
-    /// As [`delete_prefix`](Client::delete_prefix), but leaves the keys of locks and elections.
+    /// As [`delete_prefix`](Client::delete_prefix), but leaves the keys of locks and elections even if the prefix names them.
     ///
     /// # Errors
     /// As [`delete_prefix`](Client::delete_prefix).
@@ -176,14 +140,15 @@ impl Client {
     /// Acquires a lock, or with a value the leadership of an election.
     fn acquire(
         &self,
-        client: client::Client,
+        client: kvcore_client::AsyncClient,
         name: Bytes,
         value: Option<Bytes>,
         ttl: Duration,
         wait: Option<Duration>,
         options: LockOptions,
     ) -> BoxFuture<'static, Result<Lock>> {
-        let (owner, timeout) = (self.clone(), self.default_timeout());
+        let owner = self.clone();
+        let timeout = self.default_timeout();
         async move {
             let value_is_optional = value.is_none() && options.label.is_none();
             let (key, value) = match (value, options.label) {
@@ -251,6 +216,31 @@ impl Lock {
         )
     }
 
+    /// For bindings: releases it at the end of a block. It is no error if the block has released it already.
+    ///
+    /// # Errors
+    /// `Conflict` if it was lost; otherwise as [`release`](Lock::release).
+    #[doc(hidden)]
+    pub fn leave(&self) -> Op<()> {
+        if self.handle.get().is_none_or(Holder::was_ended_by_holder) {
+            return Op::ready(Ok(()));
+        }
+        let key = self.fence.key.clone();
+        self.handle.start(|_, holder, timeout| {
+            holder.leave(timeout).map(move |held| match held? {
+                true => Ok(()),
+                false => Err(lost_in_block(&key)),
+            })
+        })
+    }
+
+    /// For bindings that keep a lock to which the program no longer refers: makes closing the client release it, since the
+    /// program has no other way to do that.
+    #[doc(hidden)]
+    pub fn release_at_close(&self) {
+        self.handle.get().into_iter().for_each(Holder::mark_undelivered);
+    }
+
     /// Releases it, and returns whether it was still held. Idempotent.
     ///
     /// # Errors
@@ -262,6 +252,11 @@ impl Lock {
     fn mark_delivered(&self) {
         self.handle.get().into_iter().for_each(Holder::mark_delivered);
     }
+}
+
+fn lost_in_block(key: &[u8]) -> Error {
+    let message = "the lock was lost before its block ended, so another holder may have run meanwhile; fence the writes, or use a longer TTL";
+    Error::new(Kind::Conflict, message).with("lock", key.escape_ascii())
 }
 
 impl std::fmt::Debug for Lock {

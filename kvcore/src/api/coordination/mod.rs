@@ -1,9 +1,10 @@
 //! TTLs, leases, locks, queues and watches.
 //!
-//! - `expiry` writes with TTLs, leases and fences.
+//! - `expiry` reads and renews TTLs.
 //! - `lease`, `lock`, `job`, `worker` and `watch` have the long-lived handles. `queue` has the calls on queues.
 //! - `handle` is the state that those have in common.
 //! - `holder_record` identifies the holder of a lock.
+//! - `queue_import` serves programs that write the keys of jobs directly.
 
 mod expiry;
 mod handle;

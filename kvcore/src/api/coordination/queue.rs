@@ -3,22 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvcore_client::Keep;
+use kvcore_client::{DeadJob, QueueInfo};
+use kvcore_types::Result;
+use kvcore_types::consumer::ClaimOptions;
+use kvcore_types::queue::QueueStats;
 
 use super::job::Job;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::api::kv::transaction::Transaction;
-use crate::client::Keep;
-use crate::types::Result;
-use crate::types::consumer::ClaimOptions;
-use crate::types::queue::{DeadJob, QueueInfo, QueueStats};
 
 impl Client {
     /// Adds a job to a queue, and returns its id. The job becomes ready after `delay`. Queues need not be created.
     ///
     /// # Errors
-    /// `InvalidArgument` for a name that is empty, has a `/` or more than 200 bytes; `Unsupported` below feature level 9;
+    /// `InvalidArgument` for a name that is empty, has a `/` or more than 200 bytes;
     /// otherwise as [`put`](Client::put).
     pub fn enqueue(
         &self,
@@ -74,7 +75,8 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` for an option out of range; otherwise as [`enqueue`](Client::enqueue), once the wait has ended.
     pub fn claim(&self, queue: Bytes, options: ClaimOptions) -> Op<Option<Job>> {
-        let (owner, timeout) = (self.clone(), self.default_timeout());
+        let owner = self.clone();
+        let timeout = self.default_timeout();
         self.start(move |client| async move {
             let job = client.claim(&queue, options, timeout).await?;
             Ok(job.map(|job| Job::new(owner, job, None)))

@@ -1,12 +1,12 @@
 //! For programs that write the keys of jobs directly, as `distkv load` does.
 
 use bytes::Bytes;
+use kvcore_types::key_groups::QUEUES;
+use kvcore_types::queue::{JobId, queue_prefix};
 
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::types::key_groups::QUEUES;
-use crate::types::queue::{JobId, queue_prefix};
 
 impl Client {
     /// The name of the queue, if this is one of its keys.

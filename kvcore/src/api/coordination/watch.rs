@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kvcore_client::{Event, Misuse, WatchQuery};
+use kvcore_types::watch::Filter;
+use kvcore_types::{Error, Result};
 
 use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::execution::op::{Op, may_wait};
-use crate::client::{self, Event, Misuse, WatchQuery};
-use crate::types::watch::Filter;
-use crate::types::{Error, Result};
 
 /// What to watch. Exactly one of `key` and `prefix` must be set.
 #[derive(Clone, Debug, Default)]
@@ -46,17 +46,18 @@ impl WatchOptions {
 ///
 /// Cheap to clone and usable from any thread; clones share the events. Dropping the last clone closes it.
 #[derive(Clone)]
-pub struct Watch(Arc<Handle<client::Watch>>);
+pub struct Watch(Arc<Handle<kvcore_client::Watch>>);
 
 impl Client {
     /// Opens a watch. It is active when this completes.
     ///
     /// # Errors
     /// `InvalidArgument` without exactly one of key and prefix, or for a malformed or foreign cursor; `NotFound` if the
-    /// cursor's history is gone; `Unsupported` below feature level 4; otherwise as [`get`](Client::get).
+    /// cursor's history is gone; otherwise as [`get`](Client::get).
     pub fn watch(&self, options: WatchOptions) -> Op<Watch> {
         let WatchOptions { key, prefix, initial, mark_synced, cursor, timeout } = options;
-        let (owner, timeout) = (self.clone(), timeout.unwrap_or(self.default_timeout()));
+        let owner = self.clone();
+        let timeout = timeout.unwrap_or(self.default_timeout());
         self.start(move |client| async move {
             let filter = match (key, prefix) {
                 (Some(key), None) => Filter { exact: true, key },
@@ -89,7 +90,7 @@ impl Watch {
 
     /// Completes when [`try_next`](Watch::try_next) has an event or an error. Cancelling it loses nothing.
     pub fn ready(&self) -> Op<()> {
-        self.0.signal(client::Watch::ready)
+        self.0.signal(kvcore_client::Watch::ready)
     }
 
     /// Waits for the next event, on any executor. Dropping the future loses nothing.
@@ -113,7 +114,8 @@ impl Watch {
         may_wait()?;
         let started = Instant::now();
         loop {
-            let (event, left) = (self.try_next()?, timeout.saturating_sub(started.elapsed()));
+            let event = self.try_next()?;
+            let left = timeout.saturating_sub(started.elapsed());
             if event.is_some() || left.is_zero() {
                 return Ok(event);
             }
@@ -127,12 +129,12 @@ impl Watch {
     /// The cursor after the last event that was taken. Unlike an event's, it also advances while the watch is idle. Empty in
     /// a forked child.
     pub fn cursor(&self) -> String {
-        self.0.get().map(client::Watch::cursor).unwrap_or_default()
+        self.0.get().map(kvcore_client::Watch::cursor).unwrap_or_default()
     }
 
     /// Ends the watch: waiting and later calls fail with `Closed`. Idempotent.
     pub fn close(&self) {
-        self.0.get().into_iter().for_each(client::Watch::close);
+        self.0.get().into_iter().for_each(kvcore_client::Watch::close);
     }
 }
 

@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kvcore_types::consumer::{JobOutcome, WorkerOptions};
+use kvcore_types::{Error, Kind, Result};
 
 use super::handle::Handle;
 use super::job::Job;
 use crate::api::client::Client;
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::enter;
-use crate::client;
-use crate::types::consumer::{JobOutcome, WorkerOptions};
-use crate::types::{Error, Kind, Result};
 
 /// A running worker. Take each job from [`next`](Worker::next), run its handler, and report the outcome with
 /// [`finish`](Worker::finish). After the last job, wait for [`stopped`](Worker::stopped).
@@ -23,7 +22,7 @@ use crate::types::{Error, Kind, Result};
 #[must_use = "dropping a worker stops it"]
 pub struct Worker(Arc<Handle<Owner>>);
 
-struct Owner(Arc<client::Worker>);
+struct Owner(Arc<kvcore_client::Worker>);
 
 impl Drop for Owner {
     fn drop(&mut self) {
@@ -37,10 +36,11 @@ impl Client {
     /// # Errors
     /// `InvalidArgument` for a name or an option; `Closed`, `Forked`.
     pub fn worker(&self, queues: &[Bytes], options: WorkerOptions) -> Result<Worker> {
-        let (client, timeout) = (self.opened()?, self.default_timeout());
+        let client = self.opened()?;
+        let timeout = self.default_timeout();
         let exiting = || Error::new(Kind::Closed, "a thread that is exiting cannot start a worker");
         let _entered = enter(self.runtime()).ok_or_else(exiting)?;
-        let worker = client::Worker::start(client, queues, options, timeout)?;
+        let worker = kvcore_client::Worker::start(client, queues, options, timeout)?;
         Ok(Worker(Handle::new(self.clone(), Owner(worker))))
     }
 }
@@ -52,7 +52,8 @@ impl Worker {
     /// # Errors
     /// `Closed` or `Cancelled` if the client is closed; `Forked`.
     pub fn next(&self) -> Op<Option<Job>> {
-        let (owner, worker) = (self.0.client.clone(), self.shared());
+        let owner = self.0.client.clone();
+        let worker = self.shared();
         let next = async move {
             Ok(worker?.next().await.map(|(job, run)| Job::new(owner, job, Some(run))))
         };
@@ -111,7 +112,7 @@ impl Worker {
         self.0.client.start(|_| async move { worker?.stopped().await })
     }
 
-    fn shared(&self) -> Result<Arc<client::Worker>> {
+    fn shared(&self) -> Result<Arc<kvcore_client::Worker>> {
         self.0.opened().map(|owner| owner.0.clone())
     }
 }

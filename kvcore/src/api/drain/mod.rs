@@ -12,6 +12,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvcore_node::Drain;
+use kvcore_runtime::blocking;
+use kvcore_types::{Error, Result};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -19,31 +22,11 @@ use self::shared::Progress;
 pub(super) use self::shared::SharedDrain;
 pub(super) use self::stop::Registration;
 pub use self::stop::{drain_for_stop, has_ephemeral_nodes};
-use super::client::Client;
 use super::config::input;
-use super::execution::op::Op;
-use crate::node::Drain;
-use crate::raft::blocking;
-use crate::types::{Error, Result};
 
 const POLL: Duration = Duration::from_millis(25);
 /// The time that a close gets after a stop has used up the drain's.
 const MIN_CLOSE_TIME: Duration = Duration::from_secs(1);
-
-impl Client {
-    /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to `drain_timeout`
-    /// for that. Call it when the instance is told to stop. The node keeps serving, and gets no data until it is closed, or
-    /// in a shared store until this client is. The drain continues after an error or a cancellation.
-    ///
-    /// # Errors
-    /// `Timeout`, with what the drain waits for; `Unavailable` if the node is the last member; `InvalidArgument` if it is
-    /// not ephemeral, or for a client of a remote cluster; `Unsupported` below feature level 11; `Closed`, `Cancelled`.
-    pub fn drain(&self) -> Op<()> {
-        let cause = "a client of a remote cluster has no node to drain; drain in the node's process, or run `distkv drain DIR` on its machine";
-        let drainer = self.drainer().ok_or_else(|| Error::invalid_argument(cause));
-        self.start(move |_| async move { drainer?.drain().await })
-    }
-}
 
 /// The means by which one open node or shared store is drained.
 pub(super) struct Drainer {
@@ -84,7 +67,7 @@ impl Drainer {
     }
 
     /// Asks for the drain, and waits for its result.
-    async fn drain(self: Arc<Self>) -> Result<()> {
+    pub(super) async fn drain(self: Arc<Self>) -> Result<()> {
         let mut wait = blocking(move || self.request(Duration::MAX)).await?;
         loop {
             match blocking(move || Ok((wait.poll(), wait))).await? {
@@ -129,7 +112,7 @@ impl Wait {
 /// For `distkv drain`: drains the node of a data directory until its service starts again, and blocks for the result.
 ///
 /// # Errors
-/// As [`Client::drain`]; `Unavailable` also if the node has ended without a drain.
+/// As [`Client::drain`](super::Client::drain); `Unavailable` also if the node has ended without a drain.
 pub fn drain_directory(dir: &Path) -> Result<()> {
     let mut progress = Progress::of_lasting_request(&input::resolve_path(dir))?;
     loop {

@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvcore_node::{DrainFile, DrainReport, DrainStatus, SharedUsers};
+use kvcore_types::config::NodeConfig;
+use kvcore_types::{Error, Kind, Result};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::node::{DrainFile, DrainReport, DrainStatus, SharedUsers};
-use crate::types::config::NodeOptions;
-use crate::types::{Error, Kind, Result};
 
 /// How often a caller without new reports checks that the directory has a node, and after how many checks it gives up.
 /// A takeover leaves it without one for a moment.
@@ -50,7 +49,7 @@ struct Files {
 }
 
 impl SharedDrain {
-    pub(in crate::api) fn new(options: &NodeOptions, inherited: bool) -> SharedDrain {
+    pub(in crate::api) fn new(options: &NodeConfig, inherited: bool) -> SharedDrain {
         SharedDrain {
             dir: options.data_dir.clone().unwrap_or_default(),
             limit: options.ephemeral.then(|| options.drain_limit()),
@@ -69,7 +68,8 @@ impl SharedDrain {
                 drain.set_lasting_request(0)?;
             }
             let running = SharedUsers::open_running(drain.dir())?;
-            let found = Some((drain.lasting_request(), Instant::now())).filter(|it| it.0 != 0);
+            let found =
+                Some((drain.lasting_request(), Instant::now())).filter(|request| request.0 != 0);
             self.state.lock().files = Some(Files { drain, running, users, found });
             self.update();
         }
@@ -114,7 +114,8 @@ impl SharedDrain {
     /// Records that this process is told to stop.
     pub(super) fn stop(&self) {
         let mut state = self.state.lock();
-        (state.running, state.stopping) = (false, true);
+        state.running = false;
+        state.stopping = true;
     }
 
     /// Asks for the drain until this participant closes. A command or script is about to, so its request lasts.
@@ -161,7 +162,8 @@ pub(super) struct Progress {
 
 impl Progress {
     fn new(file: DrainFile, limit: Duration) -> Progress {
-        let (began, report) = (Instant::now(), file.report());
+        let began = Instant::now();
+        let report = file.report();
         Progress { file, began, limit, report, rounds: 0, checked: began, missing: 0 }
     }
 
@@ -175,7 +177,9 @@ impl Progress {
     pub(super) fn poll(&mut self) -> Option<Result<()>> {
         if let Some(report) = self.file.report() {
             if self.report.as_ref().is_none_or(|last| last.round != report.round) {
-                (self.rounds, self.checked, self.missing) = (self.rounds + 1, Instant::now(), 0);
+                self.rounds += 1;
+                self.checked = Instant::now();
+                self.missing = 0;
             }
             self.report = Some(report);
         }
@@ -185,7 +189,7 @@ impl Progress {
         }
         let (limit, status) = match &self.report {
             Some(report) => (report.limit, &report.status),
-            None => (NodeOptions::default().drain_limit(), &DrainStatus::Serving),
+            None => (NodeConfig::default().drain_limit(), &DrainStatus::Serving),
         };
         if self.missing > 0 && status.is_drained() {
             return Some(Ok(()));

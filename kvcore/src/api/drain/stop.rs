@@ -3,6 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kvcore_runtime::os::{print_warning, warn_of_data_at_risk};
+use kvcore_types::Result;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -10,8 +12,6 @@ use super::{Drainer, POLL, Target, Wait};
 use crate::api::execution::op::Op;
 use crate::api::process::exit;
 use crate::api::process::fork::{self, Process};
-use crate::types::Result;
-use crate::types::os::{print_warning, warn_of_data_at_risk};
 
 /// How long a stop waits for the other processes of a shared store to be told too.
 const OTHERS: Duration = Duration::from_secs(1);
@@ -33,14 +33,15 @@ impl Drainer {
         exit::call_last(warn_if_undrained);
         // Only an open in another process cancels the drain for a stop.
         if let Target::Shared(shared) = &self.target
-            && open()
-                .iter()
-                .any(|other| matches!(&other.target, Target::Shared(it) if it.is_stopping()))
+            && open().iter().any(
+                |other| matches!(&other.target, Target::Shared(shared) if shared.is_stopping()),
+            )
         {
             shared.stop();
         }
-        let (process, registration) = (Process::current(), Arc::new(Registration(self.clone())));
-        if let Some(mut open) = list().and_then(|it| it.try_lock_for(LOCK_TIMEOUT)) {
+        let process = Process::current();
+        let registration = Arc::new(Registration(self.clone()));
+        if let Some(mut open) = list().and_then(|drainers| drainers.try_lock_for(LOCK_TIMEOUT)) {
             open.retain(|(_, other)| other.strong_count() > 0);
             open.push((process, Arc::downgrade(&registration)));
         }
@@ -50,7 +51,9 @@ impl Drainer {
 
 /// The ephemeral nodes and stores that this process has open.
 fn open() -> Vec<Arc<Drainer>> {
-    let Some(open) = list().and_then(|it| it.try_lock_for(LOCK_TIMEOUT)) else { return Vec::new() };
+    let Some(open) = list().and_then(|drainers| drainers.try_lock_for(LOCK_TIMEOUT)) else {
+        return Vec::new();
+    };
     let own = open.iter().filter(|(process, _)| process.is_current());
     let own = own.filter_map(|(_, registration)| Some(registration.upgrade()?.0.clone()));
     own.filter(|drainer| drainer.limit().is_some()).collect()
@@ -79,7 +82,7 @@ pub fn drain_for_stop() -> Op<()> {
         while !stops.is_empty() {
             // A close reports its own drain.
             let open = open();
-            stops.retain(|stop| open.iter().any(|it| Arc::ptr_eq(it, &stop.drainer)));
+            stops.retain(|stop| open.iter().any(|drainer| Arc::ptr_eq(drainer, &stop.drainer)));
             stops.retain_mut(|stop| {
                 let outcome = stop.poll();
                 if let Some(Err(error)) = &outcome {

@@ -5,15 +5,14 @@
 //! Every callback runs: if the runtime shuts down and drops the drain task, the dropping thread drains the
 //! queue.
 
-use crate::tasks::spawn_blocking;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use kvcore_runtime::os::as_process;
+use kvcore_runtime::spawn_blocking;
 use parking_lot::Mutex;
-
-use crate::types::os::as_process;
 
 pub(in crate::api) type Callback = Box<dyn FnOnce() + Send>;
 

@@ -2,11 +2,11 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use kvcore_types::{Error, Kind, Result};
 use tokio::sync::oneshot;
 
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
-use crate::types::{Error, Kind, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kvcore_runtime::os::as_process;
+use kvcore_types::{Condvar, Error, Kind, Result};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::callbacks::{self, Callback, in_callback, run};
-use crate::types::os::as_process;
-use crate::types::{Condvar, Error, Kind, Result};
 
 /// Caps a single wait, so that its deadline cannot overflow.
 const MAX_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -369,6 +369,7 @@ impl<T> Shared<T> {
             (result, _) => (State::Ready(result), None),
         };
         let before = std::mem::replace(&mut *state, after);
+        // Unlocked first, because the callback may take the result.
         drop(state);
         if let Some((result, put_back)) = unclaimed {
             put_back(result);
@@ -377,6 +378,7 @@ impl<T> Shared<T> {
         if let State::Pending { waker, callback, held } = before {
             drop(held);
             if let Some(waker) = waker {
+                // The waker is the host's code, and this thread may be acting as the owner of the data directory.
                 as_process(|| waker.wake());
             }
             if let Some(callback) = callback {
@@ -410,6 +412,7 @@ impl<T> Drop for Completer<T> {
         } else {
             Error::new(Kind::Cancelled, "the operation's node or client was closed")
         };
+        // This also runs after `complete`, and has no effect then, because only the first result is kept.
         self.shared.finish(Err(error));
     }
 }
@@ -469,7 +472,8 @@ mod tests {
         let runtime = runtime();
         let (sender, reclaimed) = mpsc::channel();
         let start = || {
-            let (sender, (complete, value)) = (sender.clone(), oneshot::channel::<i32>());
+            let sender = sender.clone();
+            let (complete, value) = oneshot::channel::<i32>();
             let work = async move { Ok((value.await.unwrap_or(0), ())) };
             let put_back = move |result| sender.send(result).unwrap();
             (Op::spawn_reclaimable(runtime.handle(), work, put_back), complete)

@@ -4,6 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kvcore_runtime::BlockingPool;
+use kvcore_runtime::os::{Owner, block_signals, check_threads};
+use kvcore_types::{Error, Kind, Result};
 use parking_lot::Mutex;
 
 use tokio::runtime::{Builder, EnterGuard, Handle};
@@ -11,9 +14,6 @@ use tokio::runtime::{Builder, EnterGuard, Handle};
 use super::callbacks::CallbackQueue;
 use super::log_filter::hide_openraft;
 use crate::api::process::fork;
-use crate::tasks::BlockingPool;
-use crate::types::os::{Owner, block_signals, check_threads};
-use crate::types::{Error, Kind, Result};
 
 /// How long shutdown waits for blocking tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,8 +50,10 @@ impl Runtime {
     ) -> Result<Arc<Runtime>> {
         // tokio would panic.
         check_threads(threads + RESERVED_THREADS)?;
-        let (callbacks, blocking) = (CallbackQueue::default(), BlockingPool::default());
-        let (mut builder, pool) = (Builder::new_multi_thread(), blocking.clone());
+        let callbacks = CallbackQueue::default();
+        let blocking = BlockingPool::default();
+        let mut builder = Builder::new_multi_thread();
+        let pool = blocking.clone();
         builder
             .worker_threads(threads)
             .thread_name(name)
@@ -153,7 +155,7 @@ mod tests {
         let runtime = Runtime::start("distkv-test", 1).unwrap();
         let blocked = || {
             let mask = SigSet::thread_get_mask().unwrap();
-            [Signal::SIGPIPE, Signal::SIGTERM, Signal::SIGSEGV].map(|it| mask.contains(it))
+            [Signal::SIGPIPE, Signal::SIGTERM, Signal::SIGSEGV].map(|signal| mask.contains(signal))
         };
         assert_eq!(blocked(), [false; 3], "the host's signal mask must not change");
         let worker = runtime.handle().spawn(async move { blocked() });

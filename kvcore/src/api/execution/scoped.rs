@@ -3,10 +3,11 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use kvcore_types::{Error, Result};
+
 use super::callbacks::on_library_thread;
 use super::op::Op;
 use crate::api::process::fork;
-use crate::types::{Error, Result};
 
 /// An operation that is cancelled if it is dropped before it completes. In a forked child it fails with `Forked`.
 #[must_use = "dropping it cancels the operation"]

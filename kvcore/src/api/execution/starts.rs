@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, abortable};
+use kvcore_types::config::NodeConfig;
+use kvcore_types::{Error, Kind, Result};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::process::fork;
-use crate::types::config::NodeOptions;
-use crate::types::{Error, Kind, Result};
 
 /// Bounds the wait for the list's lock, which a forked child may have inherited in a locked state.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub(in crate::api) struct Start {
 
 /// Registers the start of an ephemeral node for [`cancel_ephemeral_starts`].
 pub(in crate::api) fn track<T: 'static>(
-    options: &NodeOptions,
+    options: &NodeConfig,
     work: BoxFuture<'static, Result<T>>,
 ) -> (BoxFuture<'static, Result<T>>, Option<Arc<Start>>) {
     let Some(mut starts) = options.ephemeral.then(|| STARTS.try_lock_for(LOCK_TIMEOUT)).flatten()
@@ -52,8 +52,8 @@ pub(in crate::api) fn track<T: 'static>(
 
 /// For the exit handlers of bindings: cancels the starts of ephemeral nodes, and blocks until those have drained.
 pub fn cancel_ephemeral_starts() {
-    let (began, starts) =
-        (Instant::now(), STARTS.try_lock_for(LOCK_TIMEOUT).map(|all| all.clone()));
+    let began = Instant::now();
+    let starts = STARTS.try_lock_for(LOCK_TIMEOUT).map(|all| all.clone());
     let own = starts.iter().flatten().filter_map(|start| start.upgrade());
     let own = Vec::from_iter(own.filter(|start| fork::check(start.generation).is_ok()));
     own.iter().for_each(|start| start.abort.abort());

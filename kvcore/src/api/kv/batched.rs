@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvcore_client::{Found, ReadResult, Waiter};
+use kvcore_types::{Freshness, Outcome, Result, Revision};
 
 use crate::api::client::{Client, Entry};
 use crate::api::execution::op::{Completer, Op};
 use crate::api::execution::runtime::enter;
-use crate::client::{self, Found, ReadResult, Waiter};
-use crate::types::{Freshness, Outcome, Result, Revision};
 
 /// Completes an operation with its result from a batch.
 struct Caller<T> {
@@ -23,7 +23,7 @@ impl Waiter for Caller<Revision> {
     }
 
     fn tell(self: Box<Self>, outcome: Result<Outcome>) {
-        self.completer.complete(outcome.and_then(client::revision));
+        self.completer.complete(outcome.and_then(kvcore_client::revision));
     }
 }
 
@@ -60,7 +60,8 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> Option<Op<Option<Entry>>> {
-        let (client, _entered) = (self.opened().ok()?, enter(self.runtime())?);
+        let client = self.opened().ok()?;
+        let _entered = enter(self.runtime())?;
         let (get, completer) = Op::batched(self.runtime());
         let waiter = || -> Box<dyn Waiter<ReadResult>> {
             Box::new(Caller { completer, _client: self.clone() })

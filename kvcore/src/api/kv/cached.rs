@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvcore_client::Lookup;
+use kvcore_types::Freshness;
 
 use crate::api::client::{Client, Entry};
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::enter;
-use crate::client::Lookup;
-use crate::types::Freshness;
 
 impl Client {
     /// `None` if the get neither uses nor fills the cache.
@@ -24,7 +24,8 @@ impl Client {
             Lookup::Miss(missed) => missed,
         };
         let _entered = enter(self.runtime())?;
-        let (fill, key) = (client.begin_fill(missed, std::slice::from_ref(key))?, key.clone());
+        let fill = client.begin_fill(missed, std::slice::from_ref(key))?;
+        let key = key.clone();
         Some(self.start(move |client| async move {
             Ok(Entry::of(client.get_and_cache(fill, key, timeout).await?))
         }))

@@ -1,9 +1,8 @@
 //! The results of reads and writes.
 
 use bytes::Bytes;
-
-use crate::client::Found;
-use crate::types::{Consistency, Error, Outcome, Result, Revision};
+use kvcore_client::Found;
+use kvcore_types::{Consistency, Error, Outcome, Result, Revision};
 
 /// A value and the revision that wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,15 +1,16 @@
 //! `Scan`: a paginated range scan. A page that is fetched but not taken is returned again.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use kvcore_client::Misuse;
+use kvcore_types::{Consistency, Result};
 use tokio::sync::Mutex;
 
 use crate::api::client::Client;
 use crate::api::config::options::ScanOptions;
 use crate::api::execution::op::Op;
-pub use crate::client::Pair;
-use crate::client::{self, Misuse};
-use crate::types::{Consistency, Result};
+pub use kvcore_client::Pair;
 
 /// An ordered, paginated scan of a key range, with bounded read-ahead.
 ///
@@ -25,7 +26,9 @@ use crate::types::{Consistency, Result};
 #[derive(Clone)]
 pub struct Scan {
     client: Client,
-    scan: Arc<Mutex<client::Scan>>,
+    scan: Arc<Mutex<kvcore_client::Scan>>,
+    /// For a mapping: the scans of the ranges that follow.
+    later: Arc<parking_lot::Mutex<VecDeque<kvcore_client::Scan>>>,
     reverse: bool,
     /// Whether the prefix looks like a glob.
     is_glob: bool,
@@ -46,21 +49,41 @@ impl Client {
         let is_glob = is_whole && options.prefix.as_deref().is_some_and(Misuse::is_glob);
         let query = options.query(self.default_timeout());
         let reverse = query.reverse;
-        let scan = Arc::new(Mutex::new(client::Scan::new(self.inner(), query)));
+        let scan = Arc::new(Mutex::new(kvcore_client::Scan::new(self.inner(), query)));
         Ok(Scan {
             client: self.clone(),
             scan,
+            later: Arc::default(),
             reverse,
             is_glob,
             returned: Arc::default(),
             consistency: Arc::default(),
         })
     }
+
+    /// For mappings: as [`scan`](Client::scan), for the keys with the options' prefix that
+    /// [`delete_prefix`](Client::delete_prefix) would delete. `start` and `end` are ignored, and `limit` applies to each range
+    /// between the keys that are skipped.
+    ///
+    /// # Errors
+    /// As [`scan`](Client::scan).
+    #[doc(hidden)]
+    pub fn scan_mapping(&self, options: ScanOptions) -> Result<Scan> {
+        let prefix = options.prefix.clone().unwrap_or_default();
+        let query = options.clone().query(self.default_timeout());
+        let mut later = self.inner().mapping_scans(&prefix, &query);
+        let mut scan = self.scan(options)?;
+        if let Some(first) = later.pop_front() {
+            scan.scan = Arc::new(Mutex::new(first));
+            scan.later = Arc::new(parking_lot::Mutex::new(later));
+        }
+        Ok(scan)
+    }
 }
 
 impl Scan {
     /// The weakest consistency level of the pages read so far: the requested one or stronger. `None` before the
-    /// first page, or if nodes of an older version responded.
+    /// first page.
     pub fn consistency(&self) -> Option<Consistency> {
         *self.consistency.lock()
     }
@@ -75,16 +98,25 @@ impl Scan {
         if self.client.opened().is_ok()
             && let Ok(scan) = self.scan.try_lock()
             && scan.is_finished()
+            && self.later.lock().is_empty()
             && self.returned.lock().is_empty()
         {
             return Op::ready(Ok(Vec::new()));
         }
-        let (scan, returned) = (Arc::clone(&self.scan), Arc::clone(&self.returned));
-        let (consistency, is_glob) = (Arc::clone(&self.consistency), self.is_glob);
+        let scan = Arc::clone(&self.scan);
+        let returned = Arc::clone(&self.returned);
+        let consistency = Arc::clone(&self.consistency);
+        let is_glob = self.is_glob;
+        let later = Arc::clone(&self.later);
         let work = async move {
             let mut scan = scan.lock_owned().await;
             let pending = std::mem::take(&mut *returned.lock());
-            let pairs = if pending.is_empty() { scan.next().await? } else { pending };
+            let mut pairs = if pending.is_empty() { scan.next().await? } else { pending };
+            while pairs.is_empty() {
+                let Some(next) = later.lock().pop_front() else { break };
+                *scan = next;
+                pairs = scan.next().await?;
+            }
             let is_first =
                 std::mem::replace(&mut *consistency.lock(), scan.consistency()).is_none();
             if is_glob && is_first && pairs.is_empty() {

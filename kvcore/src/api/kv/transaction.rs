@@ -1,18 +1,18 @@
-//! Transactions, increments and prefix operations.
+//! Transactions and commits.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kvcore_types::expiry::{Expiry, Fence, TtlOptions};
+use kvcore_types::transaction::{Check, Part};
+use kvcore_types::{Change, Consistency, Error, Kind, Result};
 
 use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
+use crate::api::config::write_options::CommitOptions;
 use crate::api::execution::op::{self, Op};
 use crate::api::execution::scoped::Scoped;
-use crate::client::{self, Keep};
-use crate::types::expiry::{Expiry, Fence, TtlOptions};
-use crate::types::transaction::{Check, Part};
-use crate::types::{Change, Consistency, Error, Kind, Result};
 
 /// One attempt of a strictly serializable transaction.
 ///
@@ -21,7 +21,7 @@ use crate::types::{Change, Consistency, Error, Kind, Result};
 #[derive(Clone)]
 pub struct Transaction {
     pub(in crate::api) client: Client,
-    pub(in crate::api) attempt: client::Transaction,
+    pub(in crate::api) attempt: kvcore_client::Transaction,
 }
 
 impl Client {
@@ -31,7 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// The function's error; `WouldDeadlock` inside a callback; as [`begin_transaction`](Client::begin_transaction) and
-    /// [`Transaction::try_commit`].
+    /// [`Transaction::commit`].
     pub fn transact<T, E: From<Error>>(
         &self,
         mut function: impl FnMut(&Transaction) -> Result<T, E>,
@@ -69,7 +69,7 @@ impl Client {
         }
     }
 
-    /// Starts a transaction that the caller ends with [`Transaction::try_commit`] or [`Transaction::abort`]. The timeout
+    /// Starts a transaction that the caller ends with [`Transaction::commit`] or [`Transaction::abort`]. The timeout
     /// covers all its attempts.
     ///
     /// # Errors
@@ -84,79 +84,25 @@ impl Client {
     /// Applies all writes atomically, in order and exactly once, if all checks hold. Returns one result per write.
     ///
     /// # Errors
-    /// `Conflict`, with [`Error::failed_check`] and, for a key, [`Error::revision`]; `InvalidArgument` for an empty range; `TooLarge` above 10,000 writes, 10,000
-    /// checked keys, 256 ranges or 16 MiB; `Unsupported` below feature level 3; otherwise as [`put`](Client::put).
+    /// `Conflict`, with [`Error::failed_check`] and, for a key, [`Error::revision`]; `InvalidArgument` for an empty range;
+    /// `TooLarge` above 10,000 writes, 10,000 checked keys, 256 ranges or 16 MiB; otherwise as [`put`](Client::put).
     pub fn commit(
         &self,
         checks: Vec<Check>,
         writes: Vec<Change>,
-        options: CallOptions,
+        options: impl Into<CommitOptions>,
     ) -> Op<Vec<Changed>> {
-        self.commit_part(Part::new(checks, writes), None, options)
-    }
-
-    /// Adds to the signed 64-bit integer that a key holds as decimal text, and returns the sum. An absent key counts as 0.
-    /// The key becomes permanent; [`increment_with`](Client::increment_with) keeps its expiry.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the value is not such an integer or the sum overflows, in which case nothing changes;
-    /// `Unsupported` below feature level 3; otherwise as [`put`](Client::put).
-    pub fn increment(&self, key: Bytes, by: i64, options: CallOptions) -> Op<i64> {
-        self.increment_with(key, by, TtlOptions::default(), options)
-    }
-
-    /// As [`increment`](Client::increment), for a key that expires.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if both TTL options are set; `Unsupported` below feature level 8; as [`increment`](Client::increment).
-    pub fn increment_with(
-        &self,
-        key: Bytes,
-        by: i64,
-        ttl: TtlOptions,
-        options: CallOptions,
-    ) -> Op<i64> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            if options.condition()?.is_some() {
-                return Err(Error::invalid_argument(
-                    "increment does not accept a condition (if_revision, if_absent)",
-                ));
-            }
-            Ok(client.increment(None, key, by, ttl, timeout).await?.0)
-        })
-    }
-
-    /// Counts the keys with a prefix. Like a scan it is not a snapshot, and the timeout applies to each page.
-    ///
-    /// # Errors
-    /// As [`Scan::next`](crate::api::Scan::next).
-    pub fn count(&self, prefix: Bytes, options: CallOptions) -> Op<u64> {
-        let freshness = options.freshness();
-        self.start_unconditional(options, move |client, timeout| async move {
-            client.count(prefix, freshness, timeout).await
-        })
-    }
-
-    /// Deletes the keys with a prefix and returns their number. It is not atomic: keys that are written meanwhile may
-    /// remain. The timeout applies to each page.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for an empty prefix without `allow_all`; `Timeout` if it failed after deleting some keys;
-    /// otherwise as [`batch`](Client::batch).
-    pub fn delete_prefix(&self, prefix: Bytes, allow_all: bool, options: CallOptions) -> Op<u64> {
-        self.delete_prefix_except(Keep::Nothing, prefix, allow_all, options)
-    }
-
-    pub(in crate::api) fn delete_prefix_except(
-        &self,
-        keep: Keep,
-        prefix: Bytes,
-        allow_all: bool,
-        options: CallOptions,
-    ) -> Op<u64> {
-        self.start_unconditional(options, move |client, timeout| async move {
-            client.delete_prefix(prefix, allow_all, keep, timeout).await
+        let CommitOptions { call, expiries, fence } = options.into();
+        if !expiries.is_empty() && expiries.len() != writes.len() {
+            let error = Error::invalid_argument("a commit needs an expiry for each write, or none");
+            return Op::ready(Err(error
+                .with("writes", writes.len())
+                .with("expiries", expiries.len())));
+        }
+        let part = Part { expiries: expiries.into_iter().collect(), ..Part::new(checks, writes) };
+        self.start_unconditional(call, move |client, timeout| async move {
+            let outcomes = client.commit_fenced(None, part, fence, timeout).await?;
+            outcomes.into_iter().map(Changed::try_from).collect()
         })
     }
 }
@@ -194,32 +140,32 @@ impl Transaction {
         })
     }
 
-    /// Sets the value of a key when the transaction commits. Does not block.
+    /// Sets the value of a key, and its TTL or lease, when the transaction commits. Does not block. The commit fails with
+    /// `NotFound` if the lease has ended.
     ///
     /// # Errors
     /// `Closed`; `InvalidArgument` and `TooLarge`, after which the commit fails too.
-    pub fn put(&self, key: Bytes, value: Bytes) -> Result<()> {
-        self.client.opened()?;
-        self.attempt.write(key, Some(value))
-    }
-
-    /// As [`put`](Transaction::put), with a TTL or a lease. The commit fails with `NotFound` if the lease has ended.
-    ///
-    /// # Errors
-    /// As [`put`](Transaction::put).
-    pub fn put_with(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Result<()> {
+    pub fn put(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Result<()> {
         self.client.opened()?;
         self.attempt.write_with(key, Some(value), expiry)
     }
 
-    /// Reads an integer, buffers its sum with `by` and returns that; see [`Client::increment_with`]. The key keeps its expiry
+    /// Reads an integer, buffers its sum with `by` and returns that; see [`Client::increment`]. The key keeps its expiry
     /// unless `keep_ttl` is false. Unlike outside a transaction, concurrent increments of a key conflict.
     ///
     /// # Errors
-    /// As [`get`](Transaction::get) and [`Client::increment_with`], after which the commit fails too.
+    /// As [`get`](Transaction::get) and [`Client::increment`], after which the commit fails too. So it does if
+    /// this call is cancelled, or has not completed by then.
     pub fn increment(&self, key: Bytes, by: i64, ttl: TtlOptions) -> Op<i64> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| async move { attempt.increment(key, by, ttl).await })
+        self.client.start(|_| {
+            attempt.begin_call();
+            async move {
+                let sum = attempt.increment(key, by, ttl).await;
+                attempt.end_call();
+                sum
+            }
+        })
     }
 
     /// Makes the commit fail with `Conflict`, without a retry, if the lock is lost by then. Does not block.
@@ -248,30 +194,44 @@ impl Transaction {
         }
     }
 
+    /// For wrappers whose calls start only when they are awaited: makes the commit fail until
+    /// [`end_call`](Transaction::end_call) has been called as often.
+    #[doc(hidden)]
+    pub fn begin_call(&self) {
+        if self.client.opened().is_ok() {
+            self.attempt.begin_call();
+        }
+    }
+
+    /// Undoes one [`begin_call`](Transaction::begin_call).
+    #[doc(hidden)]
+    pub fn end_call(&self) {
+        if self.client.opened().is_ok() {
+            self.attempt.end_call();
+        }
+    }
+
     /// Commits, or fails. Unlike [`Client::transact`], it does not retry.
     ///
     /// # Errors
     /// `Conflict` if something that the transaction read has changed; otherwise as [`Client::commit`].
-    pub fn try_commit(&self) -> Op<()> {
+    pub fn commit(&self) -> Op<()> {
         self.client.start(|_| self.attempt.commit_once())
     }
 
-    /// Commits, and returns `None`. After a conflict it returns the next attempt, on which the work must be repeated.
+    /// Another name for [`commit`](Transaction::commit).
     ///
     /// # Errors
-    /// `Conflict` if there is no time for another attempt; otherwise as [`Client::commit`].
-    #[deprecated(
-        note = "after a conflict this returns `Ok(Some(_))` and has written nothing; use `Client::transact`, which retries, or `try_commit`, which fails"
-    )]
-    pub fn commit(&self) -> Op<Option<Transaction>> {
-        self.finish(true)
+    /// As [`commit`](Transaction::commit).
+    pub fn try_commit(&self) -> Op<()> {
+        self.commit()
     }
 
     /// Ends an attempt whose work has failed, without writing. Returns `None` if its reads were consistent, so that the
     /// failure stands. Otherwise it returns the next attempt.
     ///
     /// # Errors
-    /// As [`commit`](Transaction::commit), if the reads could not be validated.
+    /// `Conflict` if there is no time for another attempt; as [`Client::commit`] if the reads could not be validated.
     pub fn abort(&self) -> Op<Option<Transaction>> {
         self.finish(false)
     }

@@ -4,15 +4,14 @@ use std::future::{self, Future};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvcore_runtime::os::as_process;
+use kvcore_types::{Consistency, Error, Result, Revision};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::api::client::{Client, Entry};
-use crate::api::config::options::CallOptions;
+use crate::api::config::write_options::UpdateOptions;
 use crate::api::execution::callbacks;
 use crate::api::execution::op::{self, Op};
-use crate::types::expiry::TtlOptions;
-use crate::types::os::as_process;
-use crate::types::{Consistency, Error, Result, Revision};
 
 /// The current entry, and the channel for its new value.
 type ValueRequest = (Option<Entry>, oneshot::Sender<Option<Bytes>>);
@@ -43,7 +42,7 @@ impl Client {
     /// Reads a value, applies `change`, and writes the result if the key is unchanged. Retries conflicts with
     /// backoff, within the call's timeout and for at most 1000 attempts. Returns the new revision, or `None` if
     /// `change` requested no write. `change` runs on a library thread and must not block. It may run several
-    /// times; only its last result is written. The key becomes permanent.
+    /// times; only its last result is written. The key keeps its TTL or lease, unless the options say otherwise.
     ///
     /// # Errors
     /// `Conflict` if every attempt conflicted; `InvalidArgument` if there is a condition among the options; as
@@ -51,25 +50,11 @@ impl Client {
     pub fn update(
         &self,
         key: Bytes,
-        change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
-        options: CallOptions,
-    ) -> Op<Option<Revision>> {
-        self.update_with(key, change, TtlOptions::default(), options)
-    }
-
-    /// As [`update`](Client::update), for a key that expires.
-    ///
-    /// # Errors
-    /// As [`update`](Client::update) and [`put_with`](Client::put_with).
-    pub fn update_with(
-        &self,
-        key: Bytes,
         mut change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
-        ttl: TtlOptions,
-        options: CallOptions,
+        options: impl Into<UpdateOptions>,
     ) -> Op<Option<Revision>> {
         let change = move |found| future::ready(Ok(as_process(|| change(found))));
-        self.start_update(key, change, ttl, options)
+        self.start_update(key, change, options.into())
     }
 
     /// Like `update`, for a `change` that may block or fail. It is called and dropped on the callback thread;
@@ -81,24 +66,10 @@ impl Client {
         &self,
         key: Bytes,
         change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
-        options: CallOptions,
-    ) -> Op<Option<Revision>> {
-        self.update_apart_with(key, change, TtlOptions::default(), options)
-    }
-
-    /// As [`update_apart`](Client::update_apart), for a key that expires.
-    ///
-    /// # Errors
-    /// As [`update_apart`](Client::update_apart) and [`put_with`](Client::put_with).
-    pub fn update_apart_with(
-        &self,
-        key: Bytes,
-        change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
-        ttl: TtlOptions,
-        options: CallOptions,
+        options: impl Into<UpdateOptions>,
     ) -> Op<Option<Revision>> {
         let change = BlockingCallback::new(change);
-        self.start_update(key, move |found| change.call(found), ttl, options)
+        self.start_update(key, move |found| change.call(found), options.into())
     }
 
     /// Blocking form of `update`. `change` runs on the calling thread and may block; its error aborts the
@@ -110,25 +81,11 @@ impl Client {
     pub fn update_here(
         &self,
         key: Bytes,
-        change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>>,
-        options: CallOptions,
-    ) -> Result<Option<Revision>> {
-        self.update_here_with(key, change, TtlOptions::default(), options)
-    }
-
-    /// As [`update_here`](Client::update_here), for a key that expires.
-    ///
-    /// # Errors
-    /// As [`update_here`](Client::update_here) and [`put_with`](Client::put_with).
-    pub fn update_here_with(
-        &self,
-        key: Bytes,
         mut change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>>,
-        ttl: TtlOptions,
-        options: CallOptions,
+        options: impl Into<UpdateOptions>,
     ) -> Result<Option<Revision>> {
         op::may_wait()?;
-        let update = self.begin_update_with(key, ttl, options);
+        let update = self.begin_update(key, options);
         let mut new_value = None;
         loop {
             match update.next(new_value).wait()? {
@@ -140,12 +97,7 @@ impl Client {
 
     /// Starts an update that is driven with [`Update::next`], for callers that can neither block nor take
     /// callbacks.
-    pub fn begin_update(&self, key: Bytes, options: CallOptions) -> Update {
-        self.begin_update_with(key, TtlOptions::default(), options)
-    }
-
-    /// As [`begin_update`](Client::begin_update), for a key that expires.
-    pub fn begin_update_with(&self, key: Bytes, ttl: TtlOptions, options: CallOptions) -> Update {
+    pub fn begin_update(&self, key: Bytes, options: impl Into<UpdateOptions>) -> Update {
         // At most one request is outstanding.
         let (request, requests) = mpsc::channel::<ValueRequest>(1);
         let request = move |found| {
@@ -154,7 +106,7 @@ impl Client {
             drop(request.try_send((found, reply)));
             async move { Ok(new_value.await.ok().flatten()) }
         };
-        let update = self.start_update(key, request, ttl, options);
+        let update = self.start_update(key, request, options.into());
         let state = Arc::new(Mutex::new(State { update, requests, reply: None }));
         Update { client: self.clone(), state }
     }
@@ -163,13 +115,14 @@ impl Client {
         &self,
         key: Bytes,
         mut change: impl FnMut(Option<Entry>) -> F + Send + 'static,
-        ttl: TtlOptions,
-        options: CallOptions,
+        options: UpdateOptions,
     ) -> Op<Option<Revision>>
     where
         F: Future<Output = Result<Option<Bytes>>> + Send + 'static,
     {
-        let (condition, timeout) = (options.condition(), self.timeout(&options));
+        let UpdateOptions { call: options, ttl } = options;
+        let condition = options.condition();
+        let timeout = self.timeout(&options);
         self.start(move |client| async move {
             if condition?.is_some() {
                 return Err(Error::invalid_argument(

@@ -2,9 +2,11 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::Duration;
 
+use kvcore_types::Kind;
+
 use super::*;
+use crate::api::CallOptions;
 use crate::api::{Node, NodeConfig};
-use crate::types::Kind;
 
 const KEY: Bytes = Bytes::from_static(b"counter");
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,7 +92,8 @@ fn a_blocking_callback_does_not_block_other_calls_and_is_dropped_afterwards() {
     let (_node, client) = node_and_client();
     let (sender, receiver) = mpsc::channel();
     let (unblock, unblocked) = mpsc::channel::<()>();
-    let (held, inner_client) = (Dropped(sender.clone()), client.clone());
+    let held = Dropped(sender.clone());
+    let inner_client = client.clone();
     let change = move |found| {
         let error = inner_client.get(KEY, CallOptions::default()).wait().unwrap_err();
         assert_eq!(error.kind(), Kind::WouldDeadlock);

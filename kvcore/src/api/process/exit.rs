@@ -10,7 +10,7 @@ use std::ffi::{c_int, c_void};
 use std::sync::OnceLock;
 
 #[cfg(feature = "rocksdb")]
-use crate::engine::rocks::threads;
+use kvcore_storage::engine::rocks::threads;
 
 type Handler = extern "C" fn(c_int, *mut c_void);
 

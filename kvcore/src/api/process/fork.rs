@@ -12,10 +12,10 @@
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use kvcore_runtime::os::NotInherited;
 #[cfg(feature = "rocksdb")]
-use crate::engine::rocks::threads;
-use crate::types::os::NotInherited;
-use crate::types::{Error, Kind, Result};
+use kvcore_storage::engine::rocks::threads;
+use kvcore_types::{Error, Kind, Result};
 
 static INSTALLED: Once = Once::new();
 static GENERATION: AtomicU64 = AtomicU64::new(0);

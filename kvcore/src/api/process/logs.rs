@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 
+use kvcore_types::{Error, Result};
 use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
@@ -16,7 +17,6 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use super::fork;
-use crate::types::{Error, Result};
 
 const QUEUE_RECORDS: usize = 1024;
 const MESSAGE_CHARS: usize = 4096;
@@ -75,8 +75,8 @@ impl Logs {
                 "the program already has a tracing subscriber; read the records there",
             ));
         }
-        let ((sender, receiver), dropped) =
-            (sync_channel(QUEUE_RECORDS), Arc::<AtomicU64>::default());
+        let (sender, receiver) = sync_channel(QUEUE_RECORDS);
+        let dropped = Arc::<AtomicU64>::default();
         *sink().lock() = Some(Sink { sender, dropped: dropped.clone() });
         Logs::set_level(level);
         Ok(Logs { receiver: Mutex::new(receiver), dropped })
@@ -129,10 +129,22 @@ fn sink() -> &'static Mutex<Option<Sink>> {
     SINKS.get(fork::generation() as usize % SINKS.len()).unwrap_or(&SINKS[0])
 }
 
+/// The layer that names the logger of a `tracing` target; `None` for the targets of other libraries.
+fn layer_of(target: &str) -> Option<&str> {
+    let mut path = target.split("::");
+    let root = path.next()?;
+    let module = path.next();
+    match (root, module) {
+        // These have a module for each layer or topic.
+        ("kvcore" | "kvcore_state" | "kvcore_storage" | "distkv", _) => module,
+        ("kvcore_archive", Some("backup")) => module,
+        _ => root.strip_prefix("kvcore_"),
+    }
+}
+
 /// The level of one of distkv's own events.
 fn level_of(metadata: &Metadata<'_>) -> Option<LogLevel> {
-    let ours = metadata.is_event()
-        && ["kvcore::", "distkv::"].iter().any(|prefix| metadata.target().starts_with(prefix));
+    let ours = metadata.is_event() && layer_of(metadata.target()).is_some();
     match *metadata.level() {
         _ if !ours => None,
         Level::ERROR => Some(LogLevel::Error),
@@ -173,8 +185,7 @@ impl Subscriber for Capture {
         for c in text.chars().take(MESSAGE_CHARS) {
             if c.is_control() { message.extend(c.escape_default()) } else { message.push(c) }
         }
-        let logger =
-            format!("distkv.{}", event.metadata().target().split("::").nth(1).unwrap_or_default());
+        let logger = format!("distkv.{}", layer_of(event.metadata().target()).unwrap_or_default());
         if let Some(sink) = &*sink().lock()
             && sink.sender.try_send(Some(LogRecord { level, logger, message })).is_err()
         {
@@ -194,4 +205,35 @@ impl Subscriber for Capture {
     fn enter(&self, _: &span::Id) {}
 
     fn exit(&self, _: &span::Id) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_targets_of_every_crate_have_a_logger() {
+        let layers = [
+            ("kvcore::api::node", "api"),
+            ("kvcore_archive::backup::rotation", "backup"),
+            ("kvcore_archive::head", "archive"),
+            ("kvcore_client::retry", "client"),
+            ("kvcore_node::storage", "node"),
+            ("kvcore_raft::storage::log_store", "raft"),
+            ("kvcore_rpc", "rpc"),
+            ("kvcore_runtime::restarts", "runtime"),
+            ("kvcore_state::metadata::replica", "metadata"),
+            ("kvcore_state::partition::apply", "partition"),
+            ("kvcore_storage::engine::rocks", "engine"),
+            ("kvcore_storage::wal", "wal"),
+            ("kvcore_types::config", "types"),
+            ("distkv::audit", "audit"),
+        ];
+        for (target, layer) in layers {
+            assert_eq!(layer_of(target), Some(layer), "{target}");
+        }
+        for foreign in ["openraft::core", "distkv_standalone::commands", "stages", "distkv"] {
+            assert_eq!(layer_of(foreign), None, "{foreign}");
+        }
+    }
 }

@@ -5,11 +5,12 @@ use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kvcore_runtime::os;
+use kvcore_types::{Clock, Entropy, Environment};
 use rand::rngs::{StdRng, SysRng};
 use rand::{Rng, SeedableRng};
 
 use super::fork;
-use crate::types::{Clock, Entropy, Environment, os};
 
 /// The machine's clocks and the operating system's randomness.
 #[derive(Debug)]

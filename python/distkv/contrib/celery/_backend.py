@@ -92,7 +92,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]  # Celery has no type
             return [self.get(key) for key in keys]
         if len(keys) <= _KEYS_PER_READ:
             with suppress(distkv.TooLargeError):
-                found = self._store.client.get_many([self._store.prefix + key for key in keys])
+                found = self._store.client.get_many([self._store.prefix + key for key in keys], by_partition=True)
                 return [found[self._store.prefix + key] for key in keys]
         return self.mget(keys[: len(keys) // 2]) + self.mget(keys[len(keys) // 2 :])
 

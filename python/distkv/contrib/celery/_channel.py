@@ -19,7 +19,7 @@ from ._outage import Guard
 from ._prefetch import Prefetch
 from ._routes import Binding, Routes
 from ._source import Source
-from ._store import Store, log
+from ._store import Store
 
 
 @dataclass
@@ -152,8 +152,10 @@ class Channel(virtual.Channel):
             # kombu would route by the exchange's type, which a connection that retries a task may not know.
             queues = {binding.queue for binding in self.get_table(exchange) if binding.matches(routing_key or "")}
         if not queues and "task" in (headers := message["headers"]):
-            text = "task %r is dropped: bind a queue to exchange %r for routing key %r, or correct the route"
-            log.warning(text, headers["task"], exchange, routing_key)
+            raise distkv.NotFoundError(
+                f"task {headers['task']!r} was not sent, because no queue is bound to exchange {exchange!r} "
+                f"for routing key {routing_key!r}; bind one, or correct the route"
+            )
         for queue in queues:
             _messages.put(self._store, queue, message)
 

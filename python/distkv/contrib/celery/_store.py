@@ -49,6 +49,8 @@ class Store(Namespace):
         names = [name for name in options if name in _CLIENT_OPTIONS or name.startswith("tls_")]
         super().__init__(url, "celery", prefix, {name: options[name] for name in names})
         self.has_timeout = "timeout" in options or re.search("[?&]timeout=", str(url)) is not None
+        tls_options = [name for name in names if name.startswith(("secret", "tls_")) and options[name] is not None]
+        self.has_tls = bool(tls_options) or re.search(r"[?&](secret_file|tls_\w+)=", str(url)) is not None
         self.is_member = is_member(url)
         segment = escape(prefix).replace(b":", b"%3A")
         if len(segment) > _PREFIX_BYTES:

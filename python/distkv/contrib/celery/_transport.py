@@ -3,6 +3,7 @@
 import os
 from typing import Any
 
+from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 from kombu.transport import virtual
 
@@ -12,9 +13,7 @@ from ._channel import Channel, Declared
 from ._inbox import Inbox
 from ._outage import Guard
 from ._routes import Routes
-from ._store import TRANSIENT, Store, log, shown
-
-_SSL_WARNING = "broker_use_ssl has no effect on distkv; for TLS, set tls_dir in the URL or broker_transport_options"
+from ._store import TRANSIENT, Store, shown
 
 
 class Transport(virtual.Transport):
@@ -22,7 +21,6 @@ class Transport(virtual.Transport):
 
     Channel = Channel
     can_parse_url = True
-    _has_warned_of_ssl = False
     driver_type = driver_name = "distkv"
     implements = virtual.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
@@ -35,13 +33,15 @@ class Transport(virtual.Transport):
     def __init__(self, client: Any, **keywords: Any) -> None:
         super().__init__(client, **keywords)  # type: ignore[no-untyped-call]
         self.store = Store(client.hostname, client.transport_options)
+        if client.ssl and not self.store.has_tls:
+            raise ImproperlyConfigured(
+                "broker_use_ssl is set, but distkv would connect without TLS; "
+                "set secret_file or tls_dir in the URL or in broker_transport_options, or remove broker_use_ssl"
+            )
         self.routes = Routes(self.store)
         self.guarded = Guard(self.store, client)
         self.declared: dict[str, Declared] = {}
         self._inboxes = {os.getpid(): Inbox()}
-        if client.ssl and not Transport._has_warned_of_ssl:
-            Transport._has_warned_of_ssl = True
-            log.warning(_SSL_WARNING)
 
     @property
     def inbox(self) -> Inbox:

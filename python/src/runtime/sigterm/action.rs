@@ -70,7 +70,9 @@ fn slot_for(action: sigaction) -> Option<usize> {
 }
 
 fn wrapped_by(action: &sigaction) -> Option<&'static sigaction> {
-    WRAPPED.get(WRAPPERS.iter().position(|&it| it as usize == action.sa_sigaction)?)?.get()
+    WRAPPED
+        .get(WRAPPERS.iter().position(|&wrapper| wrapper as usize == action.sa_sigaction)?)?
+        .get()
 }
 
 /// Changes the action. There is no compare-and-swap, so if that overwrites one that was just set, it starts again from that one.
@@ -82,7 +84,8 @@ fn replace(change: impl Fn(sigaction) -> Option<sigaction>) {
         if found.sa_sigaction == expected.sa_sigaction {
             return;
         }
-        (expected, new) = (new, change(found).unwrap_or(found));
+        expected = new;
+        new = change(found).unwrap_or(found);
     }
 }
 
@@ -104,7 +107,7 @@ extern "C" fn wrapper<const SLOT: usize>(
     let Some(wrapped) = WRAPPED.get(SLOT).and_then(OnceLock::get) else { return };
     let current = exchange(None);
     // Otherwise another handler calls this one, and may pass only the number.
-    let from_kernel = wrapped_by(&current).is_some_and(|it| ptr::eq(it, wrapped));
+    let from_kernel = wrapped_by(&current).is_some_and(|action| ptr::eq(action, wrapped));
     let has_info = from_kernel && current.sa_flags & SA_SIGINFO != 0 && !info.is_null();
     // SAFETY: with that flag, the kernel passes a valid record.
     if super::defer(has_info && unsafe { (*info).si_pid() == libc::getpid() }) {

@@ -31,7 +31,8 @@ static TABLE: OnceLock<&Table> = OnceLock::new();
 
 /// Maps the table, which must precede the forks. If that fails, each process acts only on its own signals.
 pub fn share() {
-    let (access, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_ANON);
+    let access = libc::PROT_READ | libc::PROT_WRITE;
+    let flags = libc::MAP_SHARED | libc::MAP_ANON;
     // SAFETY: a new anonymous mapping is aligned and zeroed, and this one is never unmapped.
     unsafe {
         let table = libc::mmap(ptr::null_mut(), size_of::<Table>(), access, flags, -1, 0);

@@ -35,9 +35,10 @@ fn find() -> Option<PathBuf> {
     let opened = forked("/proc/thread-self".as_ref())?.started;
     let now: f64 = fs::read_to_string("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
     let since = opened.max(now - MAX_AGE_SECONDS);
-    let mut processes = fs::read_dir("/proc").ok()?.flatten().filter(|it| !it.path().is_symlink());
-    let is_new = |it: Forked| it.parent == parent && it.started > since;
-    processes.find(|it| forked(&it.path()).is_some_and(is_new)).map(|it| it.path())
+    let mut processes =
+        fs::read_dir("/proc").ok()?.flatten().filter(|entry| !entry.path().is_symlink());
+    let is_new = |process: Forked| process.parent == parent && process.started > since;
+    processes.find(|entry| forked(&entry.path()).is_some_and(is_new)).map(|entry| entry.path())
 }
 
 fn forked(directory: &Path) -> Option<Forked> {

@@ -25,6 +25,8 @@ const VALUE_BYTES: usize = 1024;
 const SAMPLE: Duration = Duration::from_millis(10);
 /// The longest wait for the compactions that follow a load.
 const SETTLE: Duration = Duration::from_secs(60);
+/// A number of partitions turns automatic splits off, which a large load would cause during the measurements.
+const FLAGS: [&str; 1] = ["--partitions=8"];
 
 /// The targets for memory use, for the longest write, and for the speed of a restore relative to a load.
 const MEMORY_MIB: f64 = 128.0;
@@ -54,7 +56,8 @@ struct Finished {
 fn main() -> ExitCode {
     let mut args = CommandLine::parse();
     args.sizes.sort_unstable();
-    let (mut verdict, mut smallest) = (Verdict::default(), None);
+    let mut verdict = Verdict::default();
+    let mut smallest = None;
     for mib in args.sizes {
         let per_mib = measure(mib, args.rate, &mut verdict).map(|seconds| seconds / mib as f64);
         let Some((first, first_per_mib)) = smallest else {
@@ -81,7 +84,8 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
     let keys = mib * MIB / VALUE_BYTES as u64;
     println!("\n{mib} MiB in {keys} keys");
     let env = TestEnv::new();
-    let (input, file) = (env.path().join("input.tsv"), env.path().join("backup"));
+    let input = env.path().join("input.tsv");
+    let file = env.path().join("backup");
     let last_value = write_input(&input, keys);
     let load = |cluster: &Cluster| {
         let endpoints = cluster.endpoints();
@@ -90,11 +94,11 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
         loaded
     };
 
-    let single = Cluster::of(&env, 1, &[]);
+    let single = Cluster::of(&env, 1, &FLAGS);
     sync();
     let load_one = load(&single);
     remove(single);
-    let source = Cluster::of(&env, 3, &[]);
+    let source = Cluster::of(&env, 3, &FLAGS);
     let load_three = load(&source);
     fs::remove_file(&input).unwrap();
     let backup = back_up(&source, &file, rate, verdict);
@@ -111,7 +115,7 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
     let spec = env.node("restored");
     let offline = run(&["restore", text(&file), "--data-dir", text(&spec.data_dir)], || ());
     check_restored(&offline, Cluster::bootstrap(vec![spec], &[]));
-    let target = Cluster::of(&env, 3, &[]);
+    let target = Cluster::of(&env, 3, &FLAGS);
     let online =
         run(&["restore", text(&file), "--online", "--endpoints", &target.endpoints()], || ());
     check_restored(&online, target);
@@ -137,7 +141,8 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
 
 /// Takes a backup under a write load, and checks its effect on the writes and the nodes.
 fn back_up(cluster: &Cluster, file: &Path, rate: u32, verdict: &mut Verdict) -> Finished {
-    let (endpoints, mode) = (cluster.endpoints(), LoadMode::Rate(rate));
+    let endpoints = cluster.endpoints();
+    let mode = LoadMode::Rate(rate);
     let pids: Vec<u32> = cluster.nodes.iter().map(TestNode::pid).collect();
     let client = retrying_client(&endpoints);
     let writers = Writers { prefix: "steady/".into(), keys: 1000, value_bytes: VALUE_BYTES, mode };
@@ -183,7 +188,8 @@ fn sync() {
 /// Waits until the nodes together use less than a tenth of a core, or for [`SETTLE`].
 fn settle(pids: &[u32]) {
     let used = || pids.iter().map(|pid| cpu_time(*pid)).sum::<Duration>();
-    let (started, period) = (Instant::now(), Duration::from_secs(1));
+    let started = Instant::now();
+    let period = Duration::from_secs(1);
     while started.elapsed() < SETTLE {
         let before = used();
         thread::sleep(period);
@@ -196,7 +202,8 @@ fn settle(pids: &[u32]) {
 
 /// Runs a `distkv` command, and calls `sample` regularly meanwhile. The helpers of `cluster` allow only a minute.
 fn run(arguments: &[&str], mut sample: impl FnMut()) -> Finished {
-    let (mut command, started) = (Command::new(binary()), Instant::now());
+    let mut command = Command::new(binary());
+    let started = Instant::now();
     command.args(arguments).arg("--json").env_remove("DISTKV_ENDPOINTS");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let mut peak = None;
@@ -223,7 +230,8 @@ fn peak_kib(pid: u32) -> Option<u64> {
 fn write_input(path: &Path, keys: u64) -> Vec<u8> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut file = BufWriter::with_capacity(MIB as usize, File::create(path).unwrap());
-    let (mut random, mut half) = (SmallRng::seed_from_u64(1), [0; VALUE_BYTES / 2]);
+    let mut random = SmallRng::seed_from_u64(1);
+    let mut half = [0; VALUE_BYTES / 2];
     for nth in 0..keys {
         random.fill_bytes(&mut half);
         half = half.map(|byte| ALPHABET[usize::from(byte) % ALPHABET.len()]);

@@ -34,7 +34,7 @@ struct CommandLine {
 fn main() -> ExitCode {
     let args = CommandLine::parse();
     let env = TestEnv::new();
-    let flags = ["--log-budget=256MiB", "--memory-limit=256MiB"];
+    let flags = ["--partitions=8", "--log-budget=256MiB", "--memory-limit=256MiB"];
     let mut cluster = Cluster::of(&env, 3, &flags);
     let client = connect(&cluster.endpoints()).unwrap();
     let writers = Writers::with_size("held/", args.held, VALUE_BYTES, 256);

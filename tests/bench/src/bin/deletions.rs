@@ -52,7 +52,8 @@ fn main() -> ExitCode {
     change(&client, 0..deleted, |key| Change::Delete { key });
     let started = Instant::now();
     let ratio = loop {
-        let (since, after) = (started.elapsed(), first_key(&client, deleted));
+        let since = started.elapsed();
+        let after = first_key(&client, deleted);
         let ratio = after.div_duration_f64(before);
         println!("{since:>8.1?} after it: {after:.2?}, {ratio:.1} times as long");
         if since.as_secs() >= args.seconds {

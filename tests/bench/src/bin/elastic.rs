@@ -19,7 +19,7 @@ const MIB: u64 = 1 << 20;
 /// Large enough to make the per-key overhead negligible.
 const VALUE_BYTES: usize = 16 << 10;
 /// Small logs force moves to use snapshots.
-const FLAGS: [&str; 2] = ["--log-budget=64MiB", "--memory-limit=128MiB"];
+const FLAGS: [&str; 3] = ["--partitions=8", "--log-budget=64MiB", "--memory-limit=128MiB"];
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// The target for balancing replicas and leaders after each step.
 const REBALANCE_SECONDS: f64 = 60.0;
@@ -56,7 +56,8 @@ fn main() -> ExitCode {
     let args = CommandLine::parse();
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 3, &FLAGS);
-    let (move_rate, moves_per_node) = (Some(args.move_rate * MIB), args.moves_per_node);
+    let move_rate = Some(args.move_rate * MIB);
+    let moves_per_node = args.moves_per_node;
     cluster.tune(Retune { move_rate, moves_per_node, ..Retune::default() });
     // With the default timeout of 5 s, so that a call fails when it would for a user.
     let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
@@ -103,13 +104,15 @@ impl Run<'_> {
     /// Adds a node and waits until it has its share.
     fn join(&mut self, name: &str) -> Phase {
         let nth = self.cluster.nodes.len();
-        let (started, step) = (Instant::now(), format!("{name} joins"));
+        let started = Instant::now();
+        let step = format!("{name} joins");
         self.start_phase();
         self.cluster.add(self.env.node(&format!("node-{nth}")), &FLAGS);
         self.wait_balanced(&step, started);
         let phase = self.finish_step(&step, started);
 
-        let (nodes, ring) = (self.cluster.live().count(), self.cluster.ring().unwrap());
+        let nodes = self.cluster.live().count();
+        let ring = self.cluster.ring().unwrap();
         let values =
             (self.preloaded.acknowledged.len() * VALUE_BYTES) as u64 + self.load.written_bytes();
         let share = u64::from(ring.replication_factor) * values / nodes as u64;
@@ -220,7 +223,8 @@ impl Run<'_> {
 
 fn print(when: &str, phase: &Phase) {
     let [p50, p99, max] = [0.5, 0.99, 1.0].map(|fraction| phase.latencies.quantile(fraction));
-    let (calls, failed) = (phase.latencies.count(), phase.failed.len());
+    let calls = phase.latencies.count();
+    let failed = phase.failed.len();
     println!(
         "{when}: p50 {p50:.2?}, p99 {p99:.2?}, max {max:.2?} of {calls} calls; {failed} failed"
     );

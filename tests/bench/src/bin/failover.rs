@@ -17,7 +17,7 @@ use bench::Verdict;
 use clap::Parser;
 use cluster::{Cluster, TestEnv, TestNode, eventually};
 use kvcore::api::{CallOptions, Client, ClientOptions, PartitionId};
-use kvcore::types::Token;
+use kvcore_types::Token;
 use parking_lot::Mutex;
 
 const NODES: usize = 3;
@@ -112,7 +112,10 @@ fn each_fault(
 }
 
 fn kills(args: &CommandLine, verdict: &mut Verdict) {
-    let (mut worst_gaps, mut all_gaps, mut others, mut restarts) = (vec![], vec![], vec![], vec![]);
+    let mut worst_gaps = vec![];
+    let mut all_gaps = vec![];
+    let mut others = vec![];
+    let mut restarts = vec![];
     let failed = each_fault(args, args.kills, |nth, led, cluster, load| {
         let victim = nth % NODES;
         let killed = Instant::now();
@@ -182,7 +185,8 @@ fn freezes(args: &CommandLine, verdict: &mut Verdict) {
 }
 
 fn stops(args: &CommandLine, verdict: &mut Verdict) {
-    let (mut shutdowns, mut restarts) = (vec![], vec![]);
+    let mut shutdowns = vec![];
+    let mut restarts = vec![];
     let failed = each_fault(args, args.stops, |nth, led, cluster, load| {
         let victim = nth % NODES;
         let signalled = Instant::now();

@@ -52,7 +52,8 @@ fn main() -> ExitCode {
         let label = format!("% of a core of an idle node with {partitions} partitions");
         verdict.at_most(&label, max, (bound * 10.0).round() / 10.0);
 
-        let (client, keys) = (retrying_client(&cluster.endpoints()), partition_keys(partitions));
+        let client = retrying_client(&cluster.endpoints());
+        let keys = partition_keys(partitions);
         // Waiting for a heartbeat would take hundreds of times longer.
         verdict.at_most(
             "first read of a quiescent partition, relative to the second",

@@ -11,10 +11,10 @@ use clap::{Parser, ValueEnum};
 use cluster::{Authority, TestEnv, TestNode, binary, distkv, peak_memory};
 use futures::future::join_all;
 use kvcore::api::{Bytes, CallOptions, Change, Client, Settings, WatchOptions};
-use kvcore::rpc::message::coordination_client::CoordinationClient;
-use kvcore::rpc::message::kv_client::KvClient;
-use kvcore::rpc::message::watch_request::Target;
-use kvcore::rpc::message::{GetManyRequest, GetRequest, WatchRequest};
+use kvcore_rpc::message::coordination_client::CoordinationClient;
+use kvcore_rpc::message::kv_client::KvClient;
+use kvcore_rpc::message::watch_request::Target;
+use kvcore_rpc::message::{GetManyRequest, GetRequest, WatchRequest};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 use tonic::transport::Channel;
@@ -62,7 +62,8 @@ struct Run {
 }
 
 fn main() -> ExitCode {
-    let (named, mut verdict) = (CommandLine::parse().callers, Verdict::default());
+    let named = CommandLine::parse().callers;
+    let mut verdict = Verdict::default();
     for &caller in if named.is_empty() { Caller::value_variants() } else { &named } {
         let env = TestEnv::new();
         let (run, nodes) = Run::start(&env, caller);
@@ -73,9 +74,9 @@ fn main() -> ExitCode {
             scope.spawn(move || Runtime::new().unwrap().block_on(heavy()));
             measure(CONTENDED)
         });
-        let [before, after] = [&baseline, &contended].map(|it| it.quantile_ms(0.99));
-        let [baseline_rate, rate] =
-            [baseline.count() / BASELINE.as_secs(), contended.count() / CONTENDED.as_secs()];
+        let [before, after] = [&baseline, &contended].map(|latencies| latencies.quantile_ms(0.99));
+        let baseline_rate = baseline.count() / BASELINE.as_secs();
+        let rate = contended.count() / CONTENDED.as_secs();
         println!("{caller:?} made {:?} calls, of which {:?} failed", run.calls, run.failed);
         println!("light user: p99 {before:.1} -> {after:.1} ms, {baseline_rate} -> {rate} calls/s");
         let peak = nodes.iter().map(|node| peak_memory(node.pid())).max().unwrap();
@@ -99,9 +100,11 @@ impl Caller {
 
 impl Run {
     fn start(env: &TestEnv, caller: Caller) -> (Run, Vec<TestNode>) {
-        let (tls, root) = (Authority::new(env.path()).node_flag(), env.path().join("root"));
-        let (root, mut flags, mut settings) =
-            (root.to_str().unwrap(), vec![MEMORY_LIMIT], Settings::default());
+        let tls = Authority::new(env.path()).node_flag();
+        let root = env.path().join("root");
+        let root = root.to_str().unwrap();
+        let mut flags = vec![MEMORY_LIMIT];
+        let mut settings = Settings::default();
         if !caller.uses_grpc() {
             settings.set("tls_dir", root).unwrap();
             flags.push(&tls);
@@ -159,7 +162,9 @@ impl Run {
             }
             Ok(())
         };
-        let (mut latencies, mut failed, end) = (Latencies::default(), 0, Instant::now() + time);
+        let mut latencies = Latencies::default();
+        let mut failed = 0;
+        let end = Instant::now() + time;
         while Instant::now() < end {
             let started = Instant::now();
             if let Err(error) = call(latencies.count()).await {
@@ -185,7 +190,8 @@ impl Run {
 
     async fn misbehave(&self) {
         let connect = || self.heavy.connect(&self.address);
-        let (client, channel) = (connect().await.unwrap(), self.channel());
+        let client = connect().await.unwrap();
+        let channel = self.channel();
         let open = parking_lot::Mutex::new(Vec::new());
         let concurrency = match self.caller {
             Caller::UnreadWatches | Caller::TooManyItems | Caller::ClosedClients => 1,

@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 use bench::Verdict;
 use bytes::Bytes;
 use clap::Parser;
-use kvcore::types::{GroupId, PartitionId, ReplicaId};
-use kvcore::wal::{Log, Options, Position, Record, Tag, Wal};
+use kvcore_storage::wal::{Log, Options, Position, Record, Tag, Wal};
+use kvcore_types::{GroupId, PartitionId, ReplicaId};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
@@ -57,12 +57,14 @@ fn main() -> ExitCode {
     let mut verdict = Verdict::default();
     println!("entries/s of {PAYLOAD} random bytes, in three turns of {turn:?} each");
     for groups in [1, 4, GROUPS] {
-        let (mut ours, mut theirs) = (Tally::default(), Tally::default());
+        let mut ours = Tally::default();
+        let mut theirs = Tally::default();
         for _ in 0..3 {
             ours.time(turn, groups, BATCH, |group| wal_appender(&wal, group));
             theirs.time(turn, groups, BATCH, |group| rocks.appender(group));
         }
-        let (ours, theirs) = (ours.rate(), theirs.rate());
+        let ours = ours.rate();
+        let theirs = theirs.rate();
         println!(
             "  {groups:>2} groups, batches of {BATCH}: {ours:>9.0}, in RocksDB {theirs:>9.0}, ratio {:.2}",
             ours / theirs
@@ -96,11 +98,14 @@ impl Tally {
         entries: u64,
         appender: impl Fn(u16) -> A + Sync,
     ) {
-        let (stop, appended) = (AtomicBool::new(false), AtomicU64::new(0));
+        let stop = AtomicBool::new(false);
+        let appended = AtomicU64::new(0);
         let started = Instant::now();
         thread::scope(|scope| {
             for group in 0..groups {
-                let (stop, appended, appender) = (&stop, &appended, &appender);
+                let stop = &stop;
+                let appended = &appended;
+                let appender = &appender;
                 scope.spawn(move || {
                     let mut append = appender(group);
                     let mut payloads = Payloads::new(group);

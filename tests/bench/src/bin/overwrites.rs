@@ -64,9 +64,13 @@ fn overwrite(args: &CommandLine, verdict: &mut Verdict) {
     let writers = Writers::with_size("over/", args.live, VALUE_BYTES, 512);
     let done = Arc::new(AtomicBool::new(false));
     let peak_sampler = {
-        let (done, dir, pid) = (done.clone(), spec.data_dir.clone(), spec.pid());
+        let done = done.clone();
+        let dir = spec.data_dir.clone();
+        let pid = spec.pid();
         thread::spawn(move || {
-            let (mut log, mut state, mut memory) = (0, 0, 0);
+            let mut log = 0;
+            let mut state = 0;
+            let mut memory = 0;
             while !done.load(Ordering::SeqCst) {
                 log = disk(&dir.join("log")).max(log);
                 state = disk(&dir.join("state")).max(state);
@@ -112,11 +116,13 @@ fn overwrite(args: &CommandLine, verdict: &mut Verdict) {
 /// Waits for compactions to finish, judged by a stable state size, and returns that size.
 fn settle(spec: &TestNode) -> u64 {
     let state = spec.data_dir.join("state");
-    let (mut size, mut since) = (0, Instant::now());
+    let mut size = 0;
+    let mut since = Instant::now();
     eventually(Duration::from_secs(120), "compaction to end", || {
         let now = disk(&state);
         if now != size {
-            (size, since) = (now, Instant::now());
+            size = now;
+            since = Instant::now();
         }
         if since.elapsed() > Duration::from_secs(6) { Ok(size) } else { Err("still compacting") }
     })

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use bench::Verdict;
 use clap::Parser;
-use kvcore::engine::Batch;
-use kvcore::metadata::{Change, Member, State, write_state};
-use kvcore::placement::{Assignment, Replica, Table, Weighted, target};
-use kvcore::types::config::{ClusterConfig, Timers};
-use kvcore::types::{ClusterId, Epoch, Layout, NodeId, PartitionId, ReplicaId, level};
+use kvcore_state::metadata::{Change, Member, State, write_state};
+use kvcore_state::placement::{Assignment, Replica, Table, Weighted, target};
+use kvcore_storage::engine::Batch;
+use kvcore_types::config::{ClusterConfig, Timers};
+use kvcore_types::{ClusterId, Epoch, Layout, NodeId, PartitionId, ReplicaId, level};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
@@ -138,8 +138,8 @@ impl Costs {
         let all = f64::from(partitions) * f64::from(REPLICATION_FACTOR);
         let share = all / nodes as f64;
         let state = cluster.state();
-        let (state_bytes, (stored_bytes, state_ms)) =
-            (state.encode().unwrap().len(), stored(&state));
+        let state_bytes = state.encode().unwrap().len();
+        let (stored_bytes, state_ms) = stored(&state);
         let change_bytes = change_bytes(&state);
         let others = (nodes - 1) as f64;
         let heartbeats = 1.0 / Timers::default().heartbeat.as_secs_f64();
@@ -243,12 +243,14 @@ impl Cluster {
         let target =
             target(&self.nodes, &self.preferred, &self.members, REPLICATION_FACTOR, VNODES);
         let elapsed = started.elapsed();
-        let (mut moved, mut leaders) = (0, 0);
+        let mut moved = 0;
+        let mut leaders = 0;
         let goals = target.partitions.into_iter();
         for ((held, leader), goal) in self.nodes.iter_mut().zip(&mut self.preferred).zip(goals) {
             moved += goal.nodes.iter().filter(|node| !held.contains(node)).count();
             leaders += usize::from(*leader != goal.preferred);
-            (*held, *leader) = (goal.nodes, goal.preferred);
+            *held = goal.nodes;
+            *leader = goal.preferred;
         }
         (elapsed, moved, leaders)
     }
@@ -304,7 +306,7 @@ impl Cluster {
             partitions: placed.collect(),
             layout: Layout::new(state.config.partitions),
         };
-        state.level = level::SCALING;
+        state.level = level::SUPPORTED;
         state
     }
 }
@@ -325,12 +327,13 @@ fn most_frequent<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> f64 {
 fn stored(state: &State) -> (usize, f64) {
     let time = || {
         let started = Instant::now();
-        let (mut after, mut batch) = (state.clone(), Batch::new());
+        let mut after = state.clone();
+        let mut batch = Batch::new();
         after.table.partitions[0].replicas[0].id = ReplicaId(1 << 20);
         let add = Some(after.table.partitions[0].replicas[0]);
         after
             .moves
-            .insert(PartitionId(0), kvcore::metadata::Move { add, remove: add, lost: false });
+            .insert(PartitionId(0), kvcore_state::metadata::Move { add, remove: add, lost: false });
         write_state(&after, Some(state), &mut batch).unwrap();
         (batch.bytes(), started.elapsed().as_secs_f64() * 1000.0)
     };
@@ -339,14 +342,20 @@ fn stored(state: &State) -> (usize, f64) {
 
 /// The encoded size of the largest of a move's three changes.
 fn change_bytes(state: &State) -> usize {
-    let (last, node) = (PartitionId(state.config.partitions - 1), NodeId(u64::MAX));
+    let last = PartitionId(state.config.partitions - 1);
+    let node = NodeId(u64::MAX);
     let replicas = state.target_replicas(last);
     let new = Replica { id: ReplicaId(1 << 20), node };
-    let (add, remove) = (Some(new), replicas.first().copied());
-    let step = kvcore::metadata::Move { add, remove, lost: false };
+    let add = Some(new);
+    let remove = replicas.first().copied();
+    let step = kvcore_state::metadata::Move { add, remove, lost: false };
     // `Bind` makes a move irrevocable; `destined` lists its target replicas.
     let changes = [
-        Change::BeginMove { partition: last, add: Some(node), remove: step.remove.map(|it| it.id) },
+        Change::BeginMove {
+            partition: last,
+            add: Some(node),
+            remove: step.remove.map(|replica| replica.id),
+        },
         Change::Bind { partition: last, step, destined: replicas },
         Change::CommitMove { partition: last, step },
     ];

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use clap::Parser;
 use cluster::{Cluster, Scanners, TestEnv, connect, eventually, retrying_client, write_burst};
 use kvcore::api::{CallOptions, Client, ClientOptions};
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 const MIB: u64 = 1 << 20;
 /// The target for a node with a `memory_limit` of 64 MiB, queues and receive buffers included.
@@ -60,7 +60,8 @@ fn after_burst(writes: usize, verdict: &mut Verdict) {
     let cluster = Cluster::of(&env, 1, &["--partitions=8", "--memory-limit=64MiB"]);
     let endpoints = cluster.endpoints();
     let client = || Client::connect(&endpoints, ClientOptions::default()).wait().unwrap();
-    let (probe, clients) = (client(), (0..8).map(|_| client()).collect::<Vec<_>>());
+    let probe = client();
+    let clients = (0..8).map(|_| client()).collect::<Vec<_>>();
     let value = Bytes::from(vec![7; 16 * 1024]);
     let mut before: Vec<f64> = (0..5).map(|_| rate(&probe, &value, SPAN)).collect();
     before.sort_by(f64::total_cmp);
@@ -98,7 +99,8 @@ fn with_a_stalled_disk(writes: usize, verdict: &mut Verdict) {
 
 /// Successful writes per second of four sequential callers.
 fn rate(client: &Client, value: &Bytes, span: Duration) -> f64 {
-    let (started, done) = (Instant::now(), AtomicU64::new(0));
+    let started = Instant::now();
+    let done = AtomicU64::new(0);
     thread::scope(|scope| {
         for caller in 0..4 {
             let done = &done;
@@ -116,7 +118,8 @@ fn rate(client: &Client, value: &Bytes, span: Duration) -> f64 {
 
 /// The latencies of sequential put-and-get pairs. Panics if a call fails.
 fn pairs(client: &Client, span: Duration, key: impl Fn(usize) -> Bytes) -> Latencies {
-    let (started, mut latencies) = (Instant::now(), Latencies::default());
+    let started = Instant::now();
+    let mut latencies = Latencies::default();
     let value = Bytes::from(vec![7; 1000]);
     for number in 0.. {
         let pair_started = Instant::now();

@@ -103,7 +103,8 @@ fn consume(clients: &[Client], jobs: usize) -> Duration {
 
 /// The time ends when the cluster has stored the last acknowledgement.
 fn work(client: &Client, handlers: usize, jobs: usize) -> Duration {
-    let (started, mut options) = (Instant::now(), WorkerOptions::default());
+    let started = Instant::now();
+    let mut options = WorkerOptions::default();
     options.concurrency = handlers as u32;
     let worker = client.worker(&[QUEUE], options).unwrap();
     for _ in 0..jobs {
@@ -164,7 +165,8 @@ fn drain(client: &Client, jobs: usize) -> Duration {
 
 /// Calls a function with the size of each batch, and returns the total time.
 fn in_batches(jobs: usize, batch: impl AsyncFn(usize)) -> Duration {
-    let (started, firsts) = (Instant::now(), stream::iter((0..jobs).step_by(BATCH)));
+    let started = Instant::now();
+    let firsts = stream::iter((0..jobs).step_by(BATCH));
     block_on(firsts.for_each_concurrent(BATCHES, |first| batch(BATCH.min(jobs - first))));
     started.elapsed()
 }

@@ -22,10 +22,12 @@ fn run(script: &str) {
 }
 
 fn main() -> ExitCode {
-    let (env, mut verdict) = (TestEnv::new(), Verdict::default());
+    let env = TestEnv::new();
+    let mut verdict = Verdict::default();
     let cluster = Cluster::of(&env, 3, &["--partitions=auto"]);
     cluster.wait_balanced(Duration::from_secs(60));
-    let (client, options) = (retrying_client(&cluster.endpoints()), CallOptions::default);
+    let client = retrying_client(&cluster.endpoints());
+    let options = CallOptions::default;
     let keys = Vec::from_iter((0..KEYS).map(|nth| Bytes::from(format!("app/{nth}"))));
     let pairs = keys.iter().map(|key| (key.clone(), vec![7; 256].into()));
     client.put_many(pairs.collect(), options()).wait().unwrap();
@@ -42,7 +44,8 @@ fn main() -> ExitCode {
 
     let mut calls = VecDeque::new();
     for turn in 1..=TURNS {
-        let (started, mut count) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut count = 0;
         for key in keys.iter().cycle().take_while(|_| started.elapsed() < TURN) {
             calls.push_back(client.get(key.clone(), options()));
             if calls.len() >= IN_FLIGHT {

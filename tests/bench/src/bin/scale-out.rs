@@ -11,7 +11,7 @@ use std::time::Duration;
 use bench::{MixedLoad, Verdict, cpu_time, memory};
 use clap::Parser;
 use cluster::{Cluster, TestEnv, eventually, retrying_client};
-use kvcore::api::Retune;
+use kvcore::api::{CallOptions, Rescale, Retune};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -39,8 +39,14 @@ struct CommandLine {
 
 fn main() -> ExitCode {
     let args = CommandLine::parse();
-    let (env, mut verdict) = (TestEnv::new(), Verdict::default());
-    let mut cluster = Cluster::of(&env, 1, args.auto.then_some("--partitions=auto").as_slice());
+    let env = TestEnv::new();
+    let mut verdict = Verdict::default();
+    let mut cluster =
+        Cluster::of(&env, 1, &[if args.auto { "--partitions=auto" } else { "--partitions=8" }]);
+    // A number of partitions turns automatic splits off.
+    let mut splitting = Rescale::default();
+    splitting.auto_split = Some(true);
+    cluster.client().rescale(splitting, CallOptions::default()).wait().unwrap();
     // This also shortens the time until a new node counts for an `auto` cluster.
     cluster.tune(Retune { dead_node_timeout_ms: Some(30_000), ..Retune::default() });
     for nodes in args.nodes {
@@ -65,8 +71,8 @@ fn main() -> ExitCode {
         let phase = load.take_phase();
         assert!(phase.failed.is_empty(), "{:?}", phase.failed);
         load.stop().check(&client).unwrap();
-        let (all, busiest) =
-            (seconds.iter().sum::<f64>(), seconds.iter().copied().fold(0.0, f64::max));
+        let all = seconds.iter().sum::<f64>();
+        let busiest = seconds.iter().copied().fold(0.0, f64::max);
         println!(
             "{nodes} nodes, {partitions} partitions: {:.0} us of server CPU per operation, p99 {:.1?}, busiest node {:.1}%, \
              idle {:.1}% of a core per node, at most {} MiB per node",

@@ -37,7 +37,7 @@ fn key(number: u64) -> Bytes {
 fn main() -> ExitCode {
     let args = CommandLine::parse();
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &["--memory-limit=256MiB"]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8", "--memory-limit=256MiB"]);
     let client = connect(&cluster.endpoints()).unwrap();
     let value = Bytes::from(vec![7; args.value_bytes]);
     let started = Instant::now();
@@ -115,7 +115,9 @@ fn measure(
 fn count(client: &Client, options: ScanOptions) -> (u64, Duration) {
     let started = Instant::now();
     let scan = client.scan(options).unwrap();
-    let (mut found, mut first, mut last) = (0, None, Bytes::new());
+    let mut found = 0;
+    let mut first = None;
+    let mut last = Bytes::new();
     loop {
         let pairs = scan.next().wait().unwrap();
         first.get_or_insert_with(|| started.elapsed());

@@ -11,7 +11,7 @@ use bench::{MixedLoad, Verdict, cpu_time, memory};
 use clap::Parser;
 use cluster::{Cluster, TestEnv, eventually, retrying_client};
 use kvcore::api::{CallOptions, Change, Client, Retune};
-use kvcore::types::Token;
+use kvcore_types::Token;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 

@@ -83,7 +83,8 @@ impl History {
         if known.pending(after.started).any(|number| matches(&number)) {
             return Verdict::Valid;
         }
-        let (acknowledged, started) = (self.acknowledged, after.started);
+        let acknowledged = self.acknowledged;
+        let started = after.started;
         let what = match value {
             Some(value) => format!("{} bytes", value.len()),
             None => "nothing".into(),

@@ -178,7 +178,8 @@ mod tests {
 
     #[test]
     fn linearizable_histories_are_accepted() {
-        let (get, put) = (|number| Call::Get(0, number), |number| Call::Put(0, number));
+        let get = |number| Call::Get(0, number);
+        let put = |number| Call::Put(0, number);
         let right: [&[Operation]; 7] = [
             &[at(get(0), 1, 2), at(put(1), 3, 4), at(get(1), 5, 6)],
             // A read may see either side of a write that it overlaps.
@@ -205,7 +206,8 @@ mod tests {
 
     #[test]
     fn violations_are_detected() {
-        let (get, put) = (|number| Call::Get(0, number), |number| Call::Put(0, number));
+        let get = |number| Call::Get(0, number);
+        let put = |number| Call::Put(0, number);
         let wrong: [&[Operation]; 10] = [
             // A stale read, a lost write, a value from nowhere, a value from the future.
             &[at(put(1), 1, 2), at(put(2), 3, 4), at(get(1), 5, 6)],

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kvcore::api::{
     Bytes, CallOptions, Client, Consistency, Kind, Prefer, Result, Revision, ScanOptions,
 };
-use kvcore::types::Token;
+use kvcore_types::Token;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -106,7 +106,9 @@ pub fn record(
     mode: Mode,
     scenario: impl FnOnce(&Progress<'_>),
 ) -> Vec<Vec<Operation>> {
-    let (done, stop, next) = (AtomicU64::new(0), AtomicBool::new(false), AtomicU64::new(1));
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
+    let next = AtomicU64::new(1);
     let start = Instant::now();
     let mut all = vec![Vec::new(); keys.partitions.len()];
     thread::scope(|scope| {
@@ -114,10 +116,13 @@ pub fn record(
             .iter()
             .zip(seed..)
             .map(|(client, seed)| {
-                let (done, stop, next) = (&done, &stop, &next);
+                let done = &done;
+                let stop = &stop;
+                let next = &next;
                 scope.spawn(move || {
                     let random = SmallRng::seed_from_u64(seed);
-                    let (seen, record) = (BTreeMap::new(), Vec::new());
+                    let seen = BTreeMap::new();
+                    let record = Vec::new();
                     let mut caller =
                         Caller { client, keys, start, next, random, seen, mode, record };
                     while !stop.load(Ordering::Relaxed) {

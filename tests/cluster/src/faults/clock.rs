@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvcore::api::Limits;
-use kvcore::client::{Client, Router, RoutingMode};
-use kvcore::rpc::{Certificates, Identity, Pool, Security};
-use kvcore::types::{Clock, Environment};
+use kvcore_client::{AsyncClient, Router, RoutingMode};
+use kvcore_rpc::{Certificates, Identity, Pool, Security};
+use kvcore_types::{Clock, Environment};
 use tempfile::NamedTempFile;
 
 use crate::direct::system_env;
-use crate::tls::credentials;
+use crate::tls::client_files;
 
 /// The library's path within Debian's per-architecture directory.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
@@ -83,16 +83,17 @@ impl Clock for Shifted {
 ///
 /// # Panics
 /// If it cannot connect.
-pub async fn client_with_wrong_clock(endpoints: &str, seconds: i64) -> Client {
-    let (system, limits) = (system_env(), Limits::default());
+pub async fn client_with_wrong_clock(endpoints: &str, seconds: i64) -> AsyncClient {
+    let system = system_env();
+    let limits = Limits::default();
     let env =
         Environment { clock: Arc::new(Shifted(system.clock, seconds)), entropy: system.entropy };
-    let tls = Certificates::load(&credentials(endpoints).tls, None).await.unwrap();
+    let tls = Certificates::load(&client_files(endpoints), None).await.unwrap();
     let security = Security { tls, ..Security::default() };
     let pool = Pool::with_security(Identity::default(), None, &limits, env.clone(), security);
     let endpoints = endpoints.split(',').map(str::to_owned).collect();
     let router = Router::connect(pool, endpoints, Duration::from_secs(30)).await.unwrap();
-    Client::new(RoutingMode::Routed(router), limits, env)
+    AsyncClient::new(RoutingMode::Routed(router), limits, env)
 }
 
 fn library() -> PathBuf {

@@ -92,10 +92,12 @@ impl Network {
     /// If `frontend` cannot be bound.
     pub fn relay(&self, frontend: &str, backend: &str) {
         let listener = TcpListener::bind(frontend).unwrap();
-        let (shared, to) = (self.shared.clone(), backend.to_owned());
+        let shared = self.shared.clone();
+        let to = backend.to_owned();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                let (shared, to) = (shared.clone(), to.clone());
+                let shared = shared.clone();
+                let to = to.clone();
                 thread::spawn(move || shared.connect(client, &to));
             }
         });
@@ -114,9 +116,10 @@ impl Shared {
             return;
         }
         let Ok(server) = TcpStream::connect(to) else { return };
-        let (client_clone, server_clone) =
-            (client.try_clone().unwrap(), server.try_clone().unwrap());
-        let (shared, target) = (self.clone(), to.to_owned());
+        let client_clone = client.try_clone().unwrap();
+        let server_clone = server.try_clone().unwrap();
+        let shared = self.clone();
+        let target = to.to_owned();
         thread::spawn(move || shared.forward(client_clone, server_clone, ports, &target));
         self.forward(server, client, ports, to);
     }
@@ -138,7 +141,8 @@ impl Shared {
             && read > 0
             && self.may_forward(ports, to)
         {
-            let distant = self.distant.lock().clone().filter(|(it, _)| it.is_endpoint(ports, to));
+            let distant =
+                self.distant.lock().clone().filter(|(node, _)| node.is_endpoint(ports, to));
             let delay = distant.map_or_else(|| *self.delay.lock(), |(_, delay)| delay);
             if queue.send((Instant::now() + delay, buffer[..read].to_vec())).is_err() {
                 break;

@@ -124,7 +124,9 @@ impl FaultyDisk {
     }
 
     fn replace(&self, tear: Option<&mut Tear>, entry: Option<&Path>) {
-        let (store, live, next) = (self.base.join("store"), self.live(), self.base.join("next"));
+        let store = self.base.join("store");
+        let live = self.live();
+        let next = self.base.join("next");
         let root = fs::read_to_string(store.join("root")).expect("a process used this disk");
         fs::create_dir(&next).unwrap();
         let mut kept = Store { dir: &store, tear };

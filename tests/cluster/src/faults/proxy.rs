@@ -33,7 +33,8 @@ impl Proxy {
         let address = unused_address();
         let listener = TcpListener::bind(&address).unwrap();
         let dropped = Arc::new(AtomicUsize::new(0));
-        let (node, count) = (node.to_owned(), dropped.clone());
+        let node = node.to_owned();
+        let count = dropped.clone();
         thread::spawn(move || accept(&listener, &node, &count));
         Proxy { address, dropped }
     }
@@ -56,7 +57,8 @@ fn accept(listener: &TcpListener, node: &str, dropped: &Arc<AtomicUsize>) {
         let Ok(server) = TcpStream::connect(node) else { continue };
         let lossy = ports(&caller).is_some_and(|ports| owns(process::id(), ports));
         let (Ok(caller2), Ok(server2)) = (caller.try_clone(), server.try_clone()) else { continue };
-        let (responses, dropped) = (responses.clone(), dropped.clone());
+        let responses = responses.clone();
+        let dropped = dropped.clone();
         thread::spawn(move || forward(caller, server, |chunk| chunk.len()));
         thread::spawn(move || {
             let mut frames = Frames::default();

@@ -111,13 +111,14 @@ impl Tear {
     /// Adds some of the sectors that a file has in the live directory, and perhaps its size.
     fn add(&mut self, id: &str, path: &Path) {
         let Some(live) = self.live.get(id) else { return };
-        let (live, file) =
-            (fs::read(live).unwrap(), File::options().write(true).open(path).unwrap());
+        let live = fs::read(live).unwrap();
+        let file = File::options().write(true).open(path).unwrap();
         let durable = fs::read(path).unwrap();
         if live == durable {
             return;
         }
-        let (least, most) = (live.len().min(durable.len()), live.len().max(durable.len()));
+        let least = live.len().min(durable.len());
+        let most = live.len().max(durable.len());
         let size = match self.random.random_range(0..3) {
             0 => durable.len(),
             1 => live.len(),

@@ -10,10 +10,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Client, ClientOptions, Error, Expiry, Kind, Result, ScanOptions,
-    WatchOptions,
+    Bytes, CallOptions, Change, Client, ClientOptions, Error, Expiry, Kind, LockOptions,
+    PutOptions, Result, ScanOptions, WatchOptions,
 };
-use kvcore::types::Token;
+use kvcore_types::Token;
 use parking_lot::Mutex;
 
 use crate::client::{connect_with, retrying_client};
@@ -75,7 +75,11 @@ impl Application {
         let written = batch_keys.clone();
         application.spawn(endpoints, "batches", move |client, round| {
             let changes = puts(written.iter().cloned(), round.to_string());
-            client.batch(changes, defaults()).wait()?.into_iter().try_for_each(|it| it.map(drop))
+            client
+                .batch(changes, defaults())
+                .wait()?
+                .into_iter()
+                .try_for_each(|result| result.map(drop))
         });
         application.spawn(endpoints, "batch reads", move |client, _| {
             let found = client.get_many(batch_keys.clone(), defaults()).wait()?.into_iter();
@@ -95,7 +99,9 @@ impl Application {
     ) {
         let options = ClientOptions { connect_timeout: TTL, ..ClientOptions::default() };
         let client = connect_with(endpoints, options).unwrap();
-        let (report, stop, paused) = (self.report.clone(), self.stop.clone(), self.paused.clone());
+        let report = self.report.clone();
+        let stop = self.stop.clone();
+        let paused = self.paused.clone();
         report.lock().rounds.insert(name, 0);
         self.threads.push(thread::spawn(move || {
             for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
@@ -170,7 +176,7 @@ fn number(value: Option<Bytes>) -> i64 {
     std::str::from_utf8(&value.unwrap()).unwrap().parse().unwrap()
 }
 
-/// Keys of one root partition, which a batch changes atomically.
+/// Keys of one root partition, which a batch changes together.
 fn batch_keys(roots: u16) -> Vec<Bytes> {
     let keys = (0..).map(|n| key("together", n));
     keys.filter(|key| Token::of(key).partition(roots).0 == 0).take(8).collect()
@@ -182,7 +188,7 @@ fn transfer(client: &Client, round: u64) -> Result<()> {
     let change = |transaction: &kvcore::api::Transaction| {
         for (account, amount) in accounts.iter().zip([-7, 7]) {
             let balance = number(transaction.get(account.clone()).wait()?) + amount;
-            transaction.put(account.clone(), balance.to_string().into())?;
+            transaction.put(account.clone(), balance.to_string().into(), Expiry::Never)?;
         }
         Ok(())
     };
@@ -191,7 +197,8 @@ fn transfer(client: &Client, round: u64) -> Result<()> {
 
 fn audit(client: &Client, _: u64) -> Result<()> {
     let accounts = Vec::from_iter((0..ACCOUNTS).map(|n| key("account", n)));
-    let balances = client.transact(|it| it.get_many(accounts.clone()).wait(), defaults())?;
+    let balances =
+        client.transact(|transaction| transaction.get_many(accounts.clone()).wait(), defaults())?;
     assert_eq!(balances.into_iter().map(number).sum::<i64>(), BALANCE * ACCOUNTS as i64);
     thread::sleep(8 * PAUSE);
     Ok(())
@@ -199,7 +206,8 @@ fn audit(client: &Client, _: u64) -> Result<()> {
 
 /// Scans slowly, so that a scan is open most of the time.
 fn scan(client: &Client, round: u64) -> Result<()> {
-    let (prefix, reverse) = (Some("scanned/".into()), round % 2 == 1);
+    let prefix = Some("scanned/".into());
+    let reverse = round % 2 == 1;
     let scan = client.scan(ScanOptions { prefix, reverse, ..ScanOptions::default() })?;
     let mut expected =
         (0..SCANNED).map(|n| key("scanned", if reverse { SCANNED - 1 - n } else { n }));
@@ -216,8 +224,9 @@ fn scan(client: &Client, round: u64) -> Result<()> {
 
 /// Increments a counter and follows it with a watch, which is reopened from its cursor now and then.
 fn watch() -> impl FnMut(&Client, u64) -> Result<()> {
-    let (mut open, mut options, mut seen) =
-        (None, WatchOptions::prefix("counter/"), BTreeMap::new());
+    let mut open = None;
+    let mut options = WatchOptions::prefix("counter/");
+    let mut seen = BTreeMap::new();
     move |client, round| {
         let watch = match open.take().filter(|_| round % 50 > 0) {
             Some(watch) => watch,
@@ -248,18 +257,16 @@ fn lock() -> impl FnMut(&Client, u64) -> Result<()> {
     let mut tokens = BTreeMap::new();
     move |client, round| {
         let name = key("lock", round % 8);
-        let lock = client.lock(name.clone(), TTL / 4, Some(TTL)).wait()?;
+        let lock = client.lock(name.clone(), TTL / 4, Some(TTL), LockOptions::default()).wait()?;
         assert!(
             tokens.insert(name, lock.token()) < Some(lock.token()),
             "a fencing token did not grow"
         );
         let guarded = key("guarded", round % 8);
-        let fenced = client.put_with(
+        let fenced = client.put(
             guarded.clone(),
             "a".into(),
-            Expiry::Never,
-            Some(lock.fence()),
-            defaults(),
+            PutOptions { call: defaults(), fence: Some(lock.fence()), ..PutOptions::default() },
         );
         let options = CallOptions { if_revision: Some(fenced.wait()?), ..defaults() };
         client.put(guarded.clone(), "b".into(), options.clone()).wait()?;
@@ -277,13 +284,27 @@ fn expire(client: &Client, round: u64) -> Result<()> {
     let lease = client.lease(TTL, defaults()).wait()?;
     for n in 0..4 {
         client
-            .put_with(key(&prefix, n), "v".into(), Expiry::Lease(lease.id()), None, defaults())
+            .put(
+                key(&prefix, n),
+                "v".into(),
+                PutOptions {
+                    call: defaults(),
+                    expiry: Expiry::Lease(lease.id()),
+                    ..PutOptions::default()
+                },
+            )
             .wait()?;
     }
     let count = || client.count(format!("{prefix}/").into(), defaults()).wait();
     assert_eq!(count()?, 4, "a key of a live lease is gone");
     let brief = Expiry::After(Duration::from_secs(1));
-    client.put_with(key(&prefix, 4), "v".into(), brief, None, defaults()).wait()?;
+    client
+        .put(
+            key(&prefix, 4),
+            "v".into(),
+            PutOptions { call: defaults(), expiry: brief, ..PutOptions::default() },
+        )
+        .wait()?;
     lease.revoke().wait()?;
     eventually(TTL, "keys to expire", || {
         thread::sleep(8 * PAUSE);

@@ -123,7 +123,8 @@ impl Load {
             if write_log.acknowledged.len() >= enough {
                 return Ok(());
             }
-            let (acknowledged, last) = (write_log.acknowledged.len(), write_log.failed.last());
+            let acknowledged = write_log.acknowledged.len();
+            let last = write_log.failed.last();
             Err(format!("{acknowledged}, and the last failed one: {last:?}"))
         });
     }
@@ -256,7 +257,8 @@ impl WriteLog {
         let mut message = String::new();
         if !differing.is_empty() {
             let few = differing.iter().take(5).copied().collect::<Vec<_>>().join(", ");
-            let (count, all) = (differing.len(), keys.len());
+            let count = differing.len();
+            let all = keys.len();
             write!(message, "{count} of {all} writes are {what}: {few} ... ").unwrap();
         }
         Ok(message)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvcore::api::{Bytes, CallOptions, ClaimOptions, Client, Kind, Result, Transaction};
+use kvcore::api::{Bytes, CallOptions, ClaimOptions, Client, Expiry, Kind, Result, Transaction};
 
 use super::application::Application;
 use crate::client::retrying_client;
@@ -29,7 +29,7 @@ fn place_and_fulfil(client: &Client, round: u64) -> Result<()> {
     let orders = [0, 1].map(|n| Bytes::from(format!("{shop}{round}-{n}")));
     let place = |transaction: &Transaction| -> Result<()> {
         for (order, delay_ms) in orders.iter().zip([0, 20]) {
-            transaction.put(order.clone(), "open".into())?;
+            transaction.put(order.clone(), "open".into(), Expiry::Never)?;
             transaction.enqueue(QUEUE, order.clone(), Duration::from_millis(delay_ms))?;
         }
         Ok(())
@@ -54,6 +54,7 @@ fn fulfil_next(client: &Client, round: u64) -> Result<()> {
     options.wait = Some(Duration::from_secs(1));
     options.ttl = Duration::from_secs(5);
     options.max_attempts = u32::MAX;
+    options.backoff = Duration::ZERO;
     let Some(job) = client.claim(QUEUE, options).wait()? else { return Ok(()) };
     let fulfil = |transaction: &Transaction| {
         let open = transaction.get(job.value().clone()).wait()?.is_some();

@@ -48,7 +48,8 @@ impl Scanners {
     /// If that takes too long.
     pub fn start(clients: Vec<Client>, keys: usize) -> Scanners {
         let shared = Shared { keys, stop: AtomicBool::new(false), scanned: AtomicUsize::new(0) };
-        let (shared, enough) = (Arc::new(shared), clients.len() * keys);
+        let shared = Arc::new(shared);
+        let enough = clients.len() * keys;
         let threads = clients.into_iter().map(|client| {
             let shared = shared.clone();
             thread::spawn(move || {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster::{
     Cluster, Running, StopOnDrop, TestEnv, binary, distkv, ensure, eventually, retrying_client,
 };
-use kvcore::api::{Bytes, CallOptions, Client, Error, Node, NodeConfig};
+use kvcore::api::{Bytes, CallOptions, Client, Error, Expiry, Node, NodeConfig};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -50,15 +50,17 @@ fn begin_backup(file: &Path, endpoints: &str, rate: &str) -> Running {
 
 fn bank(rounds: usize) {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
-    let (endpoints, stop, transfers) =
-        (cluster.endpoints(), AtomicBool::new(false), AtomicU64::new(0));
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
+    let endpoints = cluster.endpoints();
+    let stop = AtomicBool::new(false);
+    let transfers = AtomicU64::new(0);
     let client = retrying_client(&endpoints);
     (0..ACCOUNTS).for_each(|number| put(&client, account(number), OPENING_BALANCE.to_string()));
     add_bulk(&client);
     let file = |round: usize| env.path().join(format!("backup-{round}"));
     let transfer = |random: &mut StdRng| {
-        let (from, step) = (random.random_range(0..ACCOUNTS), random.random_range(1..ACCOUNTS));
+        let from = random.random_range(0..ACCOUNTS);
+        let step = random.random_range(1..ACCOUNTS);
         let amount = random.random_range(1..50);
         client.transact(
             |transaction| {
@@ -66,7 +68,7 @@ fn bank(rounds: usize) {
                     [(account(from), -amount), (account((from + step) % ACCOUNTS), amount)]
                 {
                     let before = balance(&transaction.get(key.clone()).wait()?.unwrap());
-                    transaction.put(key, (before + change).to_string().into())?;
+                    transaction.put(key, (before + change).to_string().into(), Expiry::Never)?;
                 }
                 Ok::<_, Error>(())
             },
@@ -76,7 +78,9 @@ fn bank(rounds: usize) {
     std::thread::scope(|scope| {
         let _stop = StopOnDrop(&stop);
         for seed in 0..4 {
-            let (transfer, stop, transfers) = (&transfer, &stop, &transfers);
+            let transfer = &transfer;
+            let stop = &stop;
+            let transfers = &transfers;
             scope.spawn(move || {
                 let mut random = StdRng::seed_from_u64(seed);
                 while !stop.load(Ordering::Relaxed) {
@@ -119,10 +123,8 @@ fn bank(rounds: usize) {
         let node = Node::start(NodeConfig { data_dir: Some(dir.clone()), ..NodeConfig::default() })
             .wait()
             .unwrap();
-        let (client, options) = (
-            node.client().unwrap(),
-            CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() },
-        );
+        let client = node.client().unwrap();
+        let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
         let balances = Vec::from_iter((0..ACCOUNTS).map(|number| {
             balance(&client.get(account(number), options.clone()).wait().unwrap().unwrap().value)
         }));
@@ -153,8 +155,10 @@ fn many_backups_during_transfers_kills_and_moves_restore_to_the_exact_total() {
 fn an_interrupted_backup_blocks_no_write_and_keeps_the_earlier_one() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &[]);
-    let (endpoints, file) = (cluster.endpoints(), env.path().join("backup"));
-    let (client, part) = (retrying_client(&endpoints), file.with_extension("part"));
+    let endpoints = cluster.endpoints();
+    let file = env.path().join("backup");
+    let client = retrying_client(&endpoints);
+    let part = file.with_extension("part");
     add_bulk(&client);
     let backup = || cluster.cli(&["backup", file.to_str().unwrap()]);
     backup().ok();
@@ -179,11 +183,13 @@ fn an_interrupted_backup_blocks_no_write_and_keeps_the_earlier_one() {
 #[test]
 fn a_killed_restore_keeps_nodes_out_until_it_is_repeated() {
     let env = TestEnv::new();
-    let (cluster, mut node) = (Cluster::of(&env, 1, &[]), env.node("restored"));
+    let cluster = Cluster::of(&env, 1, &[]);
+    let mut node = env.node("restored");
     add_bulk(&cluster.client());
     let file = env.path().join("backup");
     cluster.cli(&["backup", file.to_str().unwrap()]).ok();
-    let (whole, dir) = (fs::read(&file).unwrap(), node.data_dir.display().to_string());
+    let whole = fs::read(&file).unwrap();
+    let dir = node.data_dir.display().to_string();
 
     let mut killed = Command::new(binary())
         .args(["restore", "-", "--data-dir", &dir])

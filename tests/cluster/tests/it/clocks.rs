@@ -12,7 +12,7 @@ use cluster::{
     client_with_wrong_clock, connect, ensure, eventually, retrying_client,
 };
 use kvcore::api::{BackupOptions, Bytes, CallOptions, Client, PartitionId, Revision};
-use kvcore::types::Token;
+use kvcore_types::Token;
 use tokio::runtime::Builder;
 
 use crate::lost_responses::{PARTITIONS, proxied_cluster};
@@ -87,8 +87,9 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// Changes a key in a slow transaction, again and again, until both clients have committed a few.
-async fn take_turns(client: &kvcore::client::Client, own: &AtomicU64, other: &AtomicU64) {
-    let (key, started) = (Bytes::from("busy"), Instant::now());
+async fn take_turns(client: &kvcore_client::AsyncClient, own: &AtomicU64, other: &AtomicU64) {
+    let key = Bytes::from("busy");
+    let started = Instant::now();
     while own.load(Ordering::Relaxed).min(other.load(Ordering::Relaxed)) < 3 {
         assert!(started.elapsed() < TIMEOUT, "{own:?} commits, and {other:?} of the other client");
         let mut attempt = Some(client.begin_transaction(TIMEOUT));
@@ -107,7 +108,8 @@ fn transactions_on_a_busy_key_take_turns_despite_clock_skew() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=1"]);
     let endpoints = cluster.endpoints();
-    let (plain, stop) = (retrying_client(&endpoints), AtomicBool::new(false));
+    let plain = retrying_client(&endpoints);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let _end = StopOnDrop(&stop);
         scope.spawn(|| {
@@ -119,7 +121,8 @@ fn transactions_on_a_busy_key_take_turns_despite_clock_skew() {
         runtime().block_on(async {
             let fast = client_with_wrong_clock(&endpoints, 3600).await;
             let slow = client_with_wrong_clock(&endpoints, -3600).await;
-            let (first, second) = (AtomicU64::new(0), AtomicU64::new(0));
+            let first = AtomicU64::new(0);
+            let second = AtomicU64::new(0);
             tokio::join!(take_turns(&fast, &first, &second), take_turns(&slow, &second, &first));
             // Without turns, the slow clock would commit throughout the other's wait.
             let counts = [first.into_inner(), second.into_inner()];
@@ -133,7 +136,9 @@ fn first_writes_get_through_a_failover_after_a_jump_and_with_wrong_clocks() {
     let env = TestEnv::new();
     let nodes = env.nodes(3).map(TestNode::with_fake_clock);
     let mut cluster = Cluster::bootstrap(nodes.collect(), &["--partitions=1"]);
-    let (endpoints, key, runtime) = (cluster.endpoints(), Bytes::from("n"), runtime());
+    let endpoints = cluster.endpoints();
+    let key = Bytes::from("n");
+    let runtime = runtime();
     let writer = retrying_client(&endpoints);
     cluster.nodes.iter().for_each(|node| node.clock().set(3 * 3600));
     writer.increment(key.clone(), 1, CallOptions::default()).wait().unwrap();
@@ -141,7 +146,10 @@ fn first_writes_get_through_a_failover_after_a_jump_and_with_wrong_clocks() {
     eventually(TIMEOUT, "every node to report the log time", || {
         cluster.nodes.iter().try_for_each(|node| {
             let routes = Direct::to(&node.address).routes().map_err(|error| error.to_string())?;
-            let ahead = routes.log_times.iter().any(|it| it.time_ms > routes.time_ms + 3_600_000);
+            let ahead = routes
+                .log_times
+                .iter()
+                .any(|log_time| log_time.time_ms > routes.time_ms + 3_600_000);
             ensure(ahead, format!("{routes:?}"))
         })
     });
@@ -173,8 +181,9 @@ fn the_ages_of_jobs_and_backups_grow_after_a_jump_and_do_not_include_it() {
     let env = TestEnv::new();
     let mut node = env.node("node").with_fake_clock().with(&["--partitions=1"]);
     node.start();
-    let (client, options, started) =
-        (retrying_client(&node.address), CallOptions::default, Instant::now());
+    let client = retrying_client(&node.address);
+    let options = CallOptions::default;
+    let started = Instant::now();
     let enqueue = |queue: &'static str| {
         client.enqueue(queue.into(), "job".into(), Duration::ZERO, options()).wait().unwrap();
     };
@@ -236,13 +245,15 @@ fn clock_jumps_with_lost_responses_apply_nothing_twice() {
     wait_all_lead(&cluster);
     let endpoints: Vec<_> = proxies.iter().map(Proxy::address).collect();
     let clients: Vec<_> = (0..CLIENTS).map(|_| retrying_client(&endpoints.join(","))).collect();
-    let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let written: Vec<Vec<Puts>> = thread::scope(|scope| {
         let writing: Vec<_> = clients
             .iter()
             .enumerate()
             .map(|(number, client)| {
-                let (stop, done) = (&stop, &done);
+                let stop = &stop;
+                let done = &done;
                 scope.spawn(move || write(client, number, stop, done))
             })
             .collect();
@@ -289,7 +300,8 @@ fn clock_jumps_with_lost_responses_apply_nothing_twice() {
             }
             assert!(puts.unknown < before + 10, "puts keep failing");
         };
-        let (applied, known) = (last as usize - 1, puts.acknowledged.len());
+        let applied = last as usize - 1;
+        let known = puts.acknowledged.len();
         let in_range = (known..=known + puts.unknown).contains(&applied);
         assert!(
             in_range,
@@ -299,6 +311,7 @@ fn clock_jumps_with_lost_responses_apply_nothing_twice() {
         all.acknowledged.extend(puts.acknowledged);
         all.unknown += puts.unknown;
     }
-    let (acknowledged, unknown) = (all.acknowledged.len(), all.unknown);
+    let acknowledged = all.acknowledged.len();
+    let unknown = all.unknown;
     println!("{acknowledged} puts acknowledged, {unknown} unknown, {dropped} responses lost");
 }

@@ -64,7 +64,8 @@ fn run_at_home(home: &Path, line: &str) -> String {
 #[test]
 fn a_tilde_is_the_home_directory_in_every_path() {
     let env = TestEnv::new();
-    let (home, address) = (env.path(), unused_address());
+    let home = env.path();
+    let address = unused_address();
     fs::create_dir(home.join("cwd")).unwrap();
     run_at_home(home, "certs ca ~/ca");
     run_at_home(home, "certs node 127.0.0.1 --ca=~/ca --out=~/node");
@@ -73,7 +74,8 @@ fn a_tilde_is_the_home_directory_in_every_path() {
         "data_dir = \"~/store\"\ntls_dir = \"~/node\"\nlisten = \"{address}\"\npartitions = 2\ndisk_reserve = 0\nstart_timeout = \"1m\"\n"
     );
     fs::write(home.join("node.toml"), config).unwrap();
-    let (flags, variables) = (["--config=~/node.toml".into()], vec![("HOME", home.into())]);
+    let flags = ["--config=~/node.toml".into()];
+    let variables = vec![("HOME", home.into())];
     let mut node = Process::spawn("node", binary(), &flags, variables, &home.join("node.log"));
     let timeout = Duration::from_secs(60);
     node.wait_ready(timeout).unwrap();
@@ -95,7 +97,7 @@ fn a_tilde_is_the_home_directory_in_every_path() {
         "verify ~/store",
         "inspect ~/store",
         "verify ~/backup",
-        "restore ~/backup --data-dir=~/restored",
+        "restore ~/backup --data-dir=~/restored --keep-tokens",
         "salvage ~/store --out=~/salvaged",
         "man ~/man",
     ] {

@@ -33,7 +33,8 @@ fn an_interrupted_load_resumes() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=8"]);
     let at = cluster.endpoints_flag();
-    let (file, progress) = (env.path().join("lines"), env.path().join("lines.progress"));
+    let file = env.path().join("lines");
+    let progress = env.path().join("lines.progress");
     let text = lines();
     fs::write(&file, &text).unwrap();
     let load = ["load", path(&file), "--format=tsv", "--timeout=20", &at];
@@ -47,8 +48,8 @@ fn an_interrupted_load_resumes() {
     // The checkpoint may have advanced before the kill.
     let checkpoint = fs::read_to_string(&progress).map(|text| json(&text)).unwrap();
     assert!(checkpoint["lines"].as_u64() >= earlier["lines"].as_u64(), "{earlier} {checkpoint}");
-    let (offset, before) =
-        (checkpoint["offset"].as_u64().unwrap(), checkpoint["lines"].as_u64().unwrap());
+    let offset = checkpoint["offset"].as_u64().unwrap();
+    let before = checkpoint["lines"].as_u64().unwrap();
     let (acknowledged, rest) = text.split_at(usize::try_from(offset).unwrap());
     assert_eq!(acknowledged.lines().count() as u64, before);
     assert!(acknowledged.ends_with('\n') && !rest.is_empty(), "{checkpoint}");
@@ -100,7 +101,8 @@ fn a_load_stops_at_a_bad_line_and_resumes_once_it_is_fixed() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=8", "--in-memory"]);
     let at = cluster.endpoints_flag();
-    let (file, progress) = (env.path().join("lines"), env.path().join("lines.progress"));
+    let file = env.path().join("lines");
+    let progress = env.path().join("lines.progress");
     let text = "a\t1\nb\t2\nc 3\nd\t4\n";
     fs::write(&file, text).unwrap();
     let load = ["load", path(&file), "--format=tsv", &at];
@@ -110,6 +112,11 @@ fn a_load_stops_at_a_bad_line_and_resumes_once_it_is_fixed() {
     assert_eq!((&saved["offset"], &saved["lines"]), (&json!(8), &json!(2)));
 
     fs::write(&file, text.replace("c 3", "c\t3")).unwrap();
+    let other = Cluster::of(&env, 1, &["--in-memory"]);
+    other
+        .cli(&["load", path(&file), "--format=tsv", "--resume"])
+        .assert_refused("InvalidArgument", &["another cluster", "without --resume"]);
+    assert_eq!(other.cli(&["scan"]).ok(), "");
     let output = distkv(&[&load[..], &["--resume"]].concat()).ok();
     assert_eq!(output, "loaded 2, after 2 before\n");
     assert_eq!(distkv(&["scan", &at]).ok(), "a\t1\nb\t2\nc\t3\nd\t4\n");
@@ -129,7 +136,8 @@ fn an_interrupted_dump_resumes() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=8", "--in-memory"]);
     let at = cluster.endpoints_flag();
-    let (file, part) = (env.path().join("dumped"), env.path().join("dumped.part"));
+    let file = env.path().join("dumped");
+    let part = env.path().join("dumped.part");
     let text = lines();
     distkv_with(&["load", "-", "--format=tsv", "--timeout=20", &at], text.clone().into()).ok();
     let dump = ["dump", path(&file), "--format=tsv", "--timeout=20", &at];

@@ -1,4 +1,4 @@
-//! Destructive commands ask a person who types them. In a script they warn only if they name no target.
+//! Destructive commands ask a person who types them. In a script they proceed if they name their target.
 
 use std::fs;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use cluster::{Cluster, Output, TestEnv, binary, eventually};
-use kvcore::api::CallOptions;
+use kvcore::api::{CallOptions, LockOptions};
 
 const QUESTION: &str = "Continue? [y/N] ";
 
@@ -57,7 +57,8 @@ impl Operator {
         let screen = self.dir.join("screen");
         let mut command = self.shell(&["script", "--quiet", "--return"], line);
         command.arg("/dev/null").stdin(Stdio::piped()).stdout(fs::File::create(&screen).unwrap());
-        let (mut child, mut answered) = (command.spawn().unwrap(), 0);
+        let mut child = command.spawn().unwrap();
+        let mut answered = 0;
         let shown = || String::from_utf8_lossy(&fs::read(&screen).unwrap()).replace("\r\n", "\n");
         eventually(Duration::from_secs(130), line, || {
             if shown().matches(QUESTION).count() > answered {
@@ -94,18 +95,6 @@ impl Operator {
     fn does_not_ask(&self, line: &str, code: i32) {
         let (ended, shown) = self.typed(line, "n\n");
         assert!(ended == Some(code) && !shown.contains(QUESTION), "{ended:?}: {shown}");
-    }
-
-    /// Checks that a command succeeds without a terminal, and warns with these words. Returns its stdout.
-    #[track_caller]
-    fn warns(&self, line: &str, words: &[&str]) -> String {
-        let output = self.script(line);
-        assert!(
-            output.stderr.starts_with("warning: this ") && output.stderr.contains("--yes"),
-            "{output:?}"
-        );
-        self.assert_names_cluster(&output.stderr, words);
-        output.ok()
     }
 
     /// Checks that a command succeeds without a terminal, and writes nothing to stderr. Returns its stdout.
@@ -189,9 +178,9 @@ fn a_script_that_names_its_target_gets_no_question_and_no_warning() {
 fn removing_nodes_and_replicas_is_confirmed() {
     let env = TestEnv::new();
     let mut operator = Operator::new(&env, "node", 3, &[]);
-    let [second, third] = [1, 2].map(|nth| operator.cluster.nodes[nth].address.clone());
+    let third = operator.cluster.nodes[2].address.clone();
     let members = "distkv members | cut -c1-48";
-    operator.declines("distkv leave $UNSET", &["No node was named"], members);
+    operator.script("distkv leave $UNSET").assert_usage_error("<NODE>");
     operator.script("distkv leave \"$UNSET\"").assert_usage_error("neither a node id");
     let remove = format!("distkv remove {third} --force");
     operator.declines(&remove, &[&format!("at {third} (state: up"), "are lost"], members);
@@ -199,22 +188,15 @@ fn removing_nodes_and_replicas_is_confirmed() {
     operator.does_not_ask("distkv tune --replication-factor=3", 0);
 
     let (code, shown) = operator.typed(&format!("distkv leave {third}"), "yes\n");
-    assert!(code == Some(0) && shown.contains("left\n") && !shown.contains("No node"), "{shown}");
+    assert!(code == Some(0) && shown.contains("left\n"), "{shown}");
     operator.cluster.nodes.pop();
     operator.quietly("distkv tune --replication-factor=1");
-    let unnamed = format!("distkv leave --no-wait --endpoints={second}");
-    let output = operator.script(&unnamed);
-    assert!(
-        output.stderr.starts_with("warning: ") && output.stderr.contains("No node was"),
-        "{output:?}"
-    );
-    assert_eq!(output.ok(), "leaving\n");
 }
 
 #[test]
 fn a_script_finalizes_and_removes_named_nodes_quietly() {
     let env = TestEnv::new();
-    let mut operator = Operator::new(&env, "node", 3, &["--feature-level=10"]);
+    let mut operator = Operator::new(&env, "node", 3, &["--feature-level=18"]);
     let [second, third] = [1, 2].map(|nth| operator.cluster.nodes[nth].address.clone());
     operator.quietly("distkv upgrade finalize");
     operator.cluster.nodes.pop().unwrap().kill();
@@ -224,8 +206,8 @@ fn a_script_finalizes_and_removes_named_nodes_quietly() {
 #[test]
 fn finalizing_is_confirmed_if_it_changes_the_level() {
     let env = TestEnv::new();
-    let operator = Operator::new(&env, "node", 1, &["--feature-level=10"]);
-    operator.asks("distkv upgrade finalize", &["from 10 permanently"], "distkv upgrade status");
+    let operator = Operator::new(&env, "node", 1, &["--feature-level=18"]);
+    operator.asks("distkv upgrade finalize", &["from 18 permanently"], "distkv upgrade status");
     operator.does_not_ask("distkv upgrade finalize", 0);
 }
 
@@ -236,7 +218,7 @@ fn restoring_and_loading_report_what_they_overwrite() {
     operator.quietly("distkv commit --put a/1 old --put a/2 old --put b old; distkv backup b");
     operator.quietly("distkv dump d; distkv commit --put a/1 new --delete a/2 --put b new");
 
-    let all = "distkv restore b --prefix \"$UNSET\" --overwrite";
+    let all = "distkv restore b --prefix '' --allow-all --overwrite";
     let words = ["ALL keys", "OVERWRITES", "absent: 1, existing: 2"];
     operator.declines(all, &words, "distkv scan");
     operator.does_not_ask(&format!("{all} --dry-run"), 0);
@@ -244,7 +226,7 @@ fn restoring_and_loading_report_what_they_overwrite() {
     operator.asks("distkv restore b --prefix a/", &["keeps those that exist"], "distkv scan");
     operator.quietly("distkv restore b --prefix a/; distkv restore b --prefix a/ --overwrite");
     assert_eq!(operator.quietly("distkv scan"), "a/1\told\na/2\told\nb\tnew\n");
-    assert!(operator.warns(all, &["ALL keys", "OVERWRITES"]).starts_with("restored"));
+    assert!(operator.quietly(all).starts_with("restored"));
     assert_eq!(operator.quietly("distkv get b"), "old\n");
 
     other.does_not_ask("distkv load d", 0);
@@ -297,23 +279,20 @@ fn access_changes_and_a_quota_on_all_keys_are_confirmed() {
         "distkv role add app && distkv role grant app read a/ && distkv user add ann --role app";
     let state = "distkv user list; distkv role list; distkv quota list | cut -c1-30";
     let lines = [
-        ("distkv role grant app write \"$UNSET\"", "write access to ALL keys"),
+        ("distkv role grant app write '' --allow-all", "write access to ALL keys"),
         ("distkv role revoke app a/", "prefix \"a/\""),
         ("distkv user revoke ann app", "from the user \"ann\""),
         ("distkv role remove app", "role \"app\""),
         ("distkv user remove ann", "its tokens"),
-        ("distkv quota size \"$UNSET\" 1GiB", "ALL keys"),
+        ("distkv quota size '' 1GiB --allow-all", "ALL keys"),
     ];
     operator.does_not_ask(create, 0);
     for (line, words) in lines {
         operator.asks(line, &[words], state);
     }
     operator.quietly(create);
-    for (line, words) in lines {
-        match line.contains("$UNSET") {
-            true => operator.warns(line, &[words]),
-            false => operator.quietly(line),
-        };
+    for (line, _) in lines {
+        operator.quietly(line);
     }
 }
 
@@ -344,7 +323,8 @@ fn replacing_a_key_and_revoking_a_node_certificate_are_confirmed() {
 fn ending_locks_and_leases_by_name_is_confirmed() {
     let env = TestEnv::new();
     let operator = Operator::new(&env, "node", 1, &[]);
-    let (holder, ttl) = (operator.cluster.client(), Duration::from_secs(600));
+    let holder = operator.cluster.client();
+    let ttl = Duration::from_secs(600);
     let _lease = holder.lease(ttl, CallOptions::default()).wait().unwrap();
     let leases = holder.leases(None, 1, CallOptions::default()).wait().unwrap().leases;
     let line = format!("distkv revoke-leases --owner '{}'", leases[0].owner.as_ref().unwrap());
@@ -353,10 +333,13 @@ fn ending_locks_and_leases_by_name_is_confirmed() {
     let _second = holder.lease(ttl, CallOptions::default()).wait().unwrap();
     operator.quietly(&line);
 
-    let lock = holder.lock("job".into(), ttl, None).wait().unwrap();
+    let lock = holder.lock("job".into(), ttl, None, LockOptions::default()).wait().unwrap();
     operator.does_not_ask(&format!("distkv break-lock job {}", lock.token() + 1), 1);
     let token = format!("token {}", lock.token());
     operator.asks("distkv break-lock job", &["\"job\"", &token], "distkv locks | wc -l");
-    let _other = holder.lock("other".into(), ttl, None).wait().unwrap();
-    operator.quietly("distkv break-lock other");
+    let _other = holder.lock("other".into(), ttl, None, LockOptions::default()).wait().unwrap();
+    operator
+        .script("distkv break-lock other $UNSET")
+        .assert_refused("InvalidArgument", &["--any-holder"]);
+    operator.quietly("distkv break-lock other --any-holder");
 }

@@ -9,7 +9,10 @@ use std::time::Duration;
 use cluster::{
     Cluster, TestEnv, TestNode, ensure, eventually, partition_keys, retrying_client, throughout,
 };
-use kvcore::api::{Bytes, CallOptions, Client, Expiry, Lease, Revision, Watch, WatchOptions};
+use kvcore::api::{
+    Bytes, CallOptions, Client, Expiry, Lease, LockOptions, PutOptions, Revision, Watch,
+    WatchOptions,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PARTITIONS: u16 = 4;
@@ -37,7 +40,8 @@ impl Writers {
         let mut writers =
             Writers { stop: Arc::default(), written: Vec::new(), threads: Vec::new() };
         for key in partition_keys(PARTITIONS).into_iter().map(Bytes::from) {
-            let (client, stop) = (client.clone(), writers.stop.clone());
+            let client = client.clone();
+            let stop = writers.stop.clone();
             let written = Arc::<AtomicUsize>::default();
             writers.written.push(written.clone());
             writers.threads.push(thread::spawn(move || {
@@ -85,7 +89,8 @@ impl Drop for Writers {
 /// Collects events until each written key has had the value `end`.
 fn collect(watch: Watch) -> JoinHandle<History> {
     thread::spawn(move || {
-        let (mut history, mut ended) = (History::new(), 0);
+        let mut history = History::new();
+        let mut ended = 0;
         while ended < PARTITIONS {
             let event = watch.recv_timeout(TIMEOUT).unwrap().expect("another event");
             if event.value.as_deref() == Some(b"end") {
@@ -102,7 +107,15 @@ fn collect(watch: Watch) -> JoinHandle<History> {
 fn lease_with_key(client: &Client, key: Bytes) -> Lease {
     let lease = client.lease(TTL, options()).wait().unwrap();
     client
-        .put_with(key, "alive".into(), Expiry::Lease(lease.id()), None, options())
+        .put(
+            key,
+            "alive".into(),
+            PutOptions {
+                call: options(),
+                expiry: Expiry::Lease(lease.id()),
+                ..PutOptions::default()
+            },
+        )
         .wait()
         .unwrap();
     lease
@@ -116,7 +129,7 @@ fn survive(fail: fn(&mut TestNode), recover: fn(&mut TestNode)) {
     let [client, watcher] = [(); 2].map(|()| retrying_client(&cluster.nodes[0].address));
     let leases: Vec<_> =
         (0..LEASES).map(|n| lease_with_key(&client, format!("leased/{n}").into())).collect();
-    let lock = client.lock("job".into(), TTL, None).wait().unwrap();
+    let lock = client.lock("job".into(), TTL, None, LockOptions::default()).wait().unwrap();
     // The watch covers all keys, so the end of a lease or of the lock would appear as an extra event.
     let events = collect(watcher.watch(WatchOptions::prefix(Bytes::new())).wait().unwrap());
     let renewed = || {
@@ -140,7 +153,14 @@ fn survive(fail: fn(&mut TestNode), recover: fn(&mut TestNode)) {
     let written = writers.finish();
     for key in written.keys() {
         let fence = Some(lock.fence());
-        client.put_with(key.clone(), "end".into(), Expiry::Never, fence, options()).wait().unwrap();
+        client
+            .put(
+                key.clone(),
+                "end".into(),
+                PutOptions { call: options(), fence, ..PutOptions::default() },
+            )
+            .wait()
+            .unwrap();
     }
     let received = events.join().unwrap();
     assert_eq!(received.keys().collect::<Vec<_>>(), written.keys().collect::<Vec<_>>());

@@ -25,7 +25,7 @@ const FLAGS: [&str; 2] = ["--partitions=8", "--memory-limit=16MiB"];
 pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> =
-        all.filter(|path| path.extension().is_some_and(|it| it == extension)).collect();
+        all.filter(|path| path.extension().is_some_and(|found| found == extension)).collect();
     files.sort_by_cached_key(|path| {
         std::cmp::Reverse(path.metadata().map_or(0, |found| found.len()))
     });
@@ -37,7 +37,8 @@ pub fn corrupt(path: &Path, part: Range<u64>) {
     const PAGE: u64 = 4096;
     let file = File::options().read(true).write(true).open(path).unwrap();
     for page in part.start / PAGE..part.end / PAGE {
-        let (at, mut byte) = (page * PAGE + 77, [0]);
+        let at = page * PAGE + 77;
+        let mut byte = [0];
         file.read_exact_at(&mut byte, at).unwrap();
         file.write_all_at(&[byte[0] ^ 0x10], at).unwrap();
     }

@@ -38,10 +38,13 @@ fn increments_by_compare_and_set_are_exact() {
     // This member is never killed, and forwards requests to the leaders.
     let dir = tempfile::tempdir().unwrap();
     let member = cluster.member(dir.path());
-    let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let all = CLIENTS as u64 * counts;
     let started = Instant::now();
-    let (mut kills, mut attempts, mut transfers) = (0, 0, 0);
+    let mut kills = 0;
+    let mut attempts = 0;
+    let mut transfers = 0;
     std::thread::scope(|scope| {
         let end = StopOnDrop(&stop);
         for number in 0..CLIENTS {
@@ -52,7 +55,8 @@ fn increments_by_compare_and_set_are_exact() {
                 0 => member.client().unwrap(),
                 _ => connect(&addresses.join(",")).unwrap(),
             };
-            let (done, stop) = (&done, &stop);
+            let done = &done;
+            let stop = &stop;
             scope.spawn(move || {
                 for made in 0.. {
                     if made >= counts && stop.load(Ordering::Relaxed) {
@@ -86,7 +90,8 @@ fn increments_by_compare_and_set_are_exact() {
         }
         drop(end);
     });
-    let (took, all) = (started.elapsed(), done.into_inner());
+    let took = started.elapsed();
+    let all = done.into_inner();
     println!("{all} increments, {kills} kills, {transfers} transfers in {took:.1?}");
     let client = cluster.client();
     let sum: u64 = (0..COUNTERS)

@@ -107,7 +107,8 @@ fn a_node_stops_when_its_files_are_removed() {
 #[test]
 fn replacing_the_directory_harms_neither_store() {
     let env = TestEnv::new();
-    let (mut node, mut other) = (store(&env, "node"), store(&env, "other"));
+    let mut node = store(&env, "node");
+    let mut other = store(&env, "other");
     other.stop("TERM");
     let before = listing(&other.data_dir);
     let moved = env.path().join("moved");
@@ -173,7 +174,8 @@ fn dump_and_load_leave_foreign_temporary_files_alone() {
     {
         for text in ["chapter one\n", "no newline", "\0\0\0", "two\tcolumns\n"] {
             let env = TestEnv::new();
-            let (file, foreign) = (env.path().join("notes"), env.path().join(name));
+            let file = env.path().join("notes");
+            let foreign = env.path().join(name);
             fs::write(&file, "").unwrap();
             fs::write(&foreign, text).unwrap();
             distkv(&[command, file.to_str().unwrap(), "--endpoints", &cluster::unused_address()])

@@ -149,7 +149,8 @@ fn half_of_the_nodes_are_not_declared_dead_by_default() {
     println!("partitions that have lost one, two and three replicas: {counts:?}");
     wait_for_members(&cluster, 3, "down");
     throughout(Duration::from_secs(6), "no node is declared dead", || {
-        let (ring, states) = (cluster.ring()?, states(&cluster)?);
+        let ring = cluster.ring()?;
+        let states = states(&cluster)?;
         let unchanged = ring.moves.is_empty() && !states.contains_key("dead");
         ensure(unchanged, format!("{states:?}, {:?}", ring.moves))
     });

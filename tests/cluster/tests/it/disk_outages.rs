@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Cluster, TestEnv, distkv, ensure, eventually, throughout};
-use kvcore::api::{CallOptions, Client, Expiry, Kind, Lease};
+use kvcore::api::{CallOptions, Client, Expiry, Kind, Lease, PutOptions};
 
 use crate::full_disk::volume_of;
 use crate::support::incompressible_value;
@@ -11,19 +11,23 @@ use crate::support::incompressible_value;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TTL: Duration = Duration::from_secs(2);
 const LEASES: u64 = 8;
-const FLAGS: [&str; 2] = ["--log-budget=128MiB", "--memory-limit=128MiB"];
+const FLAGS: [&str; 3] = ["--partitions=8", "--log-budget=128MiB", "--memory-limit=128MiB"];
 
 fn lease_with_key(client: &Client, key: String) -> Lease {
     let lease = client.lease(TTL, CallOptions::default()).wait().unwrap();
     let expiry = Expiry::Lease(lease.id());
-    client.put_with(key.into(), "up".into(), expiry, None, CallOptions::default()).wait().unwrap();
+    client
+        .put(key.into(), "up".into(), PutOptions { expiry, ..PutOptions::default() })
+        .wait()
+        .unwrap();
     lease
 }
 
 /// Calls `inject_fault` until no renewal has been logged for well over a TTL, and then `repair`.
 #[track_caller]
 fn assert_leases_outlast(cluster: &Cluster, inject_fault: impl Fn(), repair: impl FnOnce()) {
-    let (client, leaving) = (cluster.client(), cluster.client());
+    let client = cluster.client();
+    let leaving = cluster.client();
     let count = |prefix: &'static str| client.count(prefix.into(), CallOptions::default()).wait();
     let live = Vec::from_iter((0..LEASES).map(|n| lease_with_key(&client, format!("live/{n}"))));
     let _dead = lease_with_key(&leaving, "dead".into());
@@ -75,11 +79,15 @@ fn compact_succeeds_right_after_deleting_what_has_filled_the_disk() {
     let client = cluster.client();
     let value = incompressible_value();
     // The first refusals end when the log has shrunk.
-    let (mut written, mut refusals) = (0, 0);
+    let mut written = 0;
+    let mut refusals = 0;
     while refusals < 4 {
         let key = format!("logs/{written}").into();
         match client.put(key, value.clone(), CallOptions::default()).wait() {
-            Ok(_) => (written, refusals) = (written + 1, 0),
+            Ok(_) => {
+                written += 1;
+                refusals = 0;
+            }
             Err(error) if matches!(error.kind(), Kind::StorageFull | Kind::Timeout) => {
                 refusals += 1
             }
@@ -88,7 +96,7 @@ fn compact_succeeds_right_after_deleting_what_has_filled_the_disk() {
     }
     let endpoints = cluster.endpoints_flag();
     distkv(&["delete-prefix", "logs/", &endpoints, "--timeout=30"]).ok();
-    let report = distkv(&["compact", "--json", &endpoints, "--timeout=30"]).ok();
+    let report = distkv(&["compact", "--all", "--json", &endpoints, "--timeout=30"]).ok();
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert!(report["nodes"][0]["bytes_after"].as_u64().unwrap() < 1 << 20, "{report}");
 }

@@ -31,7 +31,7 @@ fn a_write_through_one_node_is_read_through_another() {
 #[test]
 fn any_one_node_may_be_killed() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &["--election-timeout=0.4"]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8", "--election-timeout=0.4"]);
     put_round(&connect(&cluster.endpoints()).unwrap(), 0).unwrap();
 
     for victim in 0..3 {
@@ -54,7 +54,7 @@ fn any_one_node_may_be_killed() {
 #[test]
 fn an_existing_client_survives_a_failover() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let client = connect(&cluster.endpoints()).unwrap();
     put_round(&client, 0).unwrap();
     cluster.nodes[1].kill();
@@ -95,7 +95,8 @@ fn a_longer_election_timeout_is_rolled_out_and_then_delays_failover() {
 
 #[test]
 fn leadership_is_transferred_over_a_slow_network() {
-    let (env, network) = (TestEnv::new(), Network::default());
+    let env = TestEnv::new();
+    let network = Network::default();
     let nodes = env.nodes(3).map(|node| node.on_network(&network));
     let cluster = Cluster::bootstrap(nodes.collect(), &["--partitions=1", "--election-timeout=4"]);
     let client = cluster.client();
@@ -133,7 +134,8 @@ fn check_round(client: &Client, round: usize) -> Result<(), String> {
         // A round that failed half way and is tried again has written some keys already.
         let next = round.saturating_add(1).to_string();
         let allowed = [round.to_string(), next];
-        if !value.as_ref().is_some_and(|value| allowed.iter().any(|it| it.as_bytes() == value)) {
+        if !value.as_ref().is_some_and(|value| allowed.iter().any(|text| text.as_bytes() == value))
+        {
             return Err(format!("{key} has {value:?} in round {round}"));
         }
     }

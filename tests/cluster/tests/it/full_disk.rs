@@ -244,11 +244,13 @@ fn light_load(cluster: &Cluster, prefix: &str) -> Load {
 fn fill_until_stalled(full: &TestNode, receiver: &TestNode) {
     /// An active transfer sends a chunk every 60 ms.
     const SILENCE: Duration = Duration::from_secs(2);
-    let (mut last, mut since) = (0, Instant::now());
+    let mut last = 0;
+    let mut since = Instant::now();
     fill_until(full, "the transfer to stall", || {
         let received = receiver.status()?.snapshot_bytes_received;
         if received != last {
-            (last, since) = (received, Instant::now());
+            last = received;
+            since = Instant::now();
         }
         let silent = since.elapsed() > SILENCE;
         ensure(silent, format!("{received} bytes have arrived"))

@@ -91,7 +91,8 @@ fn an_empty_directory_does_not_replace_a_member_needed_for_quorum() {
     cluster.nodes[3].kill();
     cluster.nodes[4].kill();
     // Simulate a temporarily unmounted disk.
-    let (dir, unmounted) = (cluster.nodes[4].data_dir.clone(), env.node("unmounted").data_dir);
+    let dir = cluster.nodes[4].data_dir.clone();
+    let unmounted = env.node("unmounted").data_dir;
     std::fs::rename(&dir, &unmounted).unwrap();
     let join = format!("--join={}", cluster.live_endpoints());
     cluster.nodes[4].set_flags(&[&join, "--start-timeout=5"]);

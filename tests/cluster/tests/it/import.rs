@@ -106,11 +106,7 @@ fn a_dry_run_checks_the_whole_input_without_a_cluster() {
         dry_run(&["--header"], &table).ok(),
         "format: csv, delimiter ';', UTF-8\nwould load 7\nk1\t1\nk2\t2\nk3\t3\nk4\t4\nk5\t5\n"
     );
-    let warned = dry_run(&[], &table);
-    assert!(
-        warned.stderr.starts_with("warning: line 1: this row looks like a header"),
-        "{warned:?}"
-    );
+    dry_run(&[], &table).assert_refused("InvalidArgument", &["--header", "--no-header"]);
     dry_run(&["--header"], &format!("{table}bad\n"))
         .assert_refused("InvalidArgument", &["line=`9`"]);
 

@@ -23,16 +23,19 @@ fn led(cluster: &Cluster, nodes: &[usize]) -> Result<Vec<BTreeSet<PartitionId>>,
 #[track_caller]
 fn wait_preferred(cluster: &Cluster) {
     let all: Vec<usize> = (0..cluster.nodes.len()).collect();
-    let (mut last, mut since) = (Vec::new(), Instant::now());
+    let mut last = Vec::new();
+    let mut since = Instant::now();
     eventually(TIMEOUT, "the preferred leaders to lead", || {
-        let (now, members) = (led(cluster, &all)?, cluster.nodes[0].members()?);
+        let now = led(cluster, &all)?;
+        let members = cluster.nodes[0].members()?;
         let prefer = |node: &TestNode| {
             let member = members.iter().find(|member| member.id == node.ready().node);
             member.map(|member| member.leaders)
         };
         let preferred = cluster.nodes.iter().zip(&now).all(|(s, led)| prefer(s) == Some(led.len()));
         if now != last {
-            (last, since) = (now, Instant::now());
+            last = now;
+            since = Instant::now();
         }
         ensure(preferred && since.elapsed() > STABLE_FOR, format!("{last:?}, {members:?}"))
     });

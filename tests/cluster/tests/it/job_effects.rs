@@ -39,7 +39,8 @@ fn each_job_increments_its_counter_once() {
     let jobs = env::var("JOBS").map_or(JOBS, |text| text.parse().expect("JOBS is a number"));
     let env = TestEnv::exclusive();
     let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
-    let (endpoints, started) = (cluster.endpoints(), Instant::now());
+    let endpoints = cluster.endpoints();
+    let started = Instant::now();
     let client = retrying_client(&endpoints);
     for first in (0..jobs).step_by(BATCH) {
         let values = (first..jobs).take(BATCH).map(counter).collect();
@@ -132,11 +133,13 @@ impl Drop for Consumer {
 /// Runs a worker with the default retries until standard input is closed, and exits on an unexpected error.
 fn consume(client: &Client) -> ! {
     let mut options = WorkerOptions::default();
-    (options.ttl, options.concurrency, options.caller_logs_errors) =
-        (Duration::from_secs(3), THREADS, true);
+    options.ttl = Duration::from_secs(3);
+    options.concurrency = THREADS;
+    options.caller_logs_errors = true;
     let worker = client.worker(&[QUEUE], options).unwrap();
     for _ in 0..THREADS {
-        let (client, worker) = (client.clone(), worker.clone());
+        let client = client.clone();
+        let worker = worker.clone();
         thread::spawn(move || {
             while let Some(job) = worker.next().wait().unwrap() {
                 worker.finish(&job, handle(&client, &job));

@@ -36,9 +36,11 @@ fn a_joining_node_waits_for_its_seed_to_start() {
 #[test]
 fn bootstrap_creates_a_cluster_if_no_seed_responds() {
     let env = TestEnv::new();
-    let (one, other) = (env.node("one"), env.node("other"));
+    let one = env.node("one");
+    let other = env.node("other");
     let join_all = format!("--join={},{}", one.address, other.address);
-    let (mut one, mut other) = (one.with(&[&join_all, "--bootstrap"]), other.with(&[&join_all]));
+    let mut one = one.with(&[&join_all, "--bootstrap"]);
+    let mut other = other.with(&[&join_all]);
     let cluster = one.start().cluster;
     assert_eq!(other.start().cluster, cluster);
 }
@@ -55,7 +57,8 @@ fn bootstrap_joins_an_existing_cluster() {
 #[test]
 fn a_node_of_one_cluster_is_rejected_by_another() {
     let env = TestEnv::new();
-    let (mut ours, mut theirs) = (env.node("ours"), env.node("theirs"));
+    let mut ours = env.node("ours");
+    let mut theirs = env.node("theirs");
     let cluster = ours.start().cluster;
     let foreign = theirs.start().cluster;
     assert_ne!(cluster, foreign, "each bootstrap creates a new cluster");

@@ -15,9 +15,10 @@ fn first_node_leads(cluster: &Cluster, partitions: usize) -> Result<(), String> 
 
 #[test]
 fn a_distant_node_leads_only_in_the_leader_zone() {
-    let (env, network) = (TestEnv::new(), Network::default());
+    let env = TestEnv::new();
+    let network = Network::default();
     let node = |zone| env.node(zone).on_network(&network);
-    let mut cluster = Cluster::bootstrap(vec![node("far")], &["--zone=far"]);
+    let mut cluster = Cluster::bootstrap(vec![node("far")], &["--partitions=8", "--zone=far"]);
     for name in ["a", "b"] {
         cluster.add(node(name), &[]);
     }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Keys, Mode, Progress, TestEnv, check, connect, eventually, record};
-use kvcore::api::{Client, Consistency, Node, NodeOptions, Prefer};
+use kvcore::api::{Client, Consistency, Node, NodeConfig, Prefer};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -132,10 +132,13 @@ fn check_rounds(local_reads: bool, mode: Mode) {
     let cluster = Cluster::of(&env, 3, &[FLAGS[0], &format!("--local-reads={local_reads}")]);
     // One member lives in this process, and answers some of its own reads.
     let dir = tempfile::tempdir().unwrap();
-    let mut options = NodeOptions::default();
-    options.join = cluster.endpoints().split(',').map(str::to_owned).collect();
-    (options.data_dir, options.local_reads) = (Some(dir.path().join("data")), local_reads);
-    let member = Node::start_with(options).wait().unwrap();
+    let options = NodeConfig {
+        join: cluster.endpoints().split(',').map(str::to_owned).collect(),
+        data_dir: Some(dir.path().join("data")),
+        local_reads,
+        ..NodeConfig::default()
+    };
+    let member = Node::start(options).wait().unwrap();
     let mut callers = clients(&cluster, 4);
     callers.extend((0..2).map(|_| member.client().unwrap()));
     let started = Instant::now();

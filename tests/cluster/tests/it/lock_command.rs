@@ -35,7 +35,8 @@ fn the_command_decides_the_exit_status_and_the_lock_is_always_released() {
     assert!(missing.code == Some(127) && missing.stderr.contains("missing"), "{missing:?}");
     assert_eq!(lock(&[env.path().to_str().unwrap()]).code, Some(126));
     let token = || -> u64 { lock(&["printenv", "DISTKV_LOCK_TOKEN"]).ok().trim().parse().unwrap() };
-    let (first, second) = (token(), token());
+    let first = token();
+    let second = token();
     assert!(first < second, "{first} then {second}");
 
     lock(&[]).assert_usage_error("required");
@@ -86,6 +87,20 @@ fn signals_are_forwarded_to_the_command() {
 }
 
 #[test]
+fn after_a_signal_the_lock_is_held_until_the_descendants_have_ended() {
+    let env = TestEnv::new();
+    let cluster = Cluster::of(&env, 1, &[]);
+    // The grandchild ignores SIGTERM, so it outlives the shell by 2 seconds.
+    let (holder, lines) =
+        script(&cluster, "600", "sh -c 'trap \"\" TERM; echo $$; exec sleep 120' & wait");
+    let grandchild = lines.next();
+    let successor = spawn(&cluster, &[], &["sh", "-c", &format!("! kill -0 {grandchild}")]);
+    holder.signal("TERM");
+    assert_eq!(holder.wait().code, Some(143));
+    assert_eq!(successor.wait().code, Some(0));
+}
+
+#[test]
 fn the_command_does_not_outlive_a_killed_holder() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=2"]);
@@ -103,7 +118,8 @@ fn a_holder_that_was_stopped_past_its_ttl_cannot_write_and_ends_its_processes() 
     // The grandchild ignores SIGTERM, and becomes an orphan when the child exits.
     let process_tree = "trap '' TERM; sleep 120 & trap 'echo terminated; exit' TERM; echo $DISTKV_LOCK_FENCE; echo $!; wait";
     let (holder, lines) = script(&cluster, "5", process_tree);
-    let (fence, grandchild) = (lines.next(), lines.next());
+    let fence = lines.next();
+    let grandchild = lines.next();
     holder.signal("STOP");
     lock(&cluster, &[], &["true"]).ok();
     holder.signal("CONT");
@@ -128,15 +144,15 @@ fn the_command_is_terminated_when_the_cluster_is_unreachable() {
 }
 
 #[test]
-fn the_holder_is_named_and_a_bulk_delete_keeps_its_lock_or_warns() {
+fn the_holder_is_named_and_a_bulk_delete_keeps_its_lock_unless_it_names_it() {
     let env = TestEnv::new();
     let cluster = Cluster::of(&env, 1, &["--partitions=2"]);
     let mut holder = spawn(&cluster, &["--ttl=600", "--label=nightly"], &["sh", "-c", HOLD]);
     let lines = holder.lines();
     lines.next();
-    assert_eq!(cluster.cli(&["delete-prefix", "_", "--keep-locks"]).ok(), "0\n");
+    assert_eq!(cluster.cli(&["delete-prefix", "", "--allow-all"]).ok(), "0\n");
+    assert_eq!(cluster.cli(&["delete-prefix", "_locks/", "--keep-locks"]).ok(), "0\n");
     lock(&cluster, &["--try"], &["true"]).assert_refused("Conflict", &["pid=", "label=`nightly`"]);
-    let deleted = cluster.cli(&["delete-prefix", "_"]);
-    assert!(deleted.stderr.contains("--keep-locks"), "{deleted:?}");
+    assert_eq!(cluster.cli(&["delete-prefix", "_locks/"]).ok(), "1\n");
     assert_eq!(holder.wait().code, Some(1));
 }

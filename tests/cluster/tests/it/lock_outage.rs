@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Cluster, TestEnv};
-use kvcore::api::{CallOptions, Client, ClientOptions};
+use kvcore::api::{CallOptions, Client, ClientOptions, LockOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -22,13 +22,17 @@ fn a_lock_does_not_wait_for_its_own_unanswered_request() {
         cluster.nodes.iter().position(|node| node.led_partitions().unwrap().is_empty()).unwrap();
 
     cluster.nodes[follower].pause();
-    let lock = client.lock("waiting".into(), HOUR, Some(TIMEOUT));
-    let campaign = client.campaign("waiting".into(), "me".into(), HOUR, Some(TIMEOUT));
-    let given_up = client.lock("given up".into(), HOUR, Some(Duration::from_secs(2)));
+    let lock = client.lock("waiting".into(), HOUR, Some(TIMEOUT), LockOptions::default());
+    let campaign =
+        client.campaign("waiting".into(), "me".into(), HOUR, Some(TIMEOUT), LockOptions::default());
+    let given_up =
+        client.lock("given up".into(), HOUR, Some(Duration::from_secs(2)), LockOptions::default());
     assert!(given_up.wait().unwrap_err().kind().retryable());
     cluster.nodes[follower].resume();
 
-    for waiting in [lock, campaign, other.lock("given up".into(), HOUR, Some(TIMEOUT))] {
+    for waiting in
+        [lock, campaign, other.lock("given up".into(), HOUR, Some(TIMEOUT), LockOptions::default())]
+    {
         assert!(!waiting.wait().unwrap().is_lost());
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Proxy, StopOnDrop, TestEnv, TestNode};
 use kvcore::api::{Bytes, CallOptions, Client, ClientOptions, PartitionId, Revision};
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 use crate::support::env_number;
 
@@ -46,7 +46,8 @@ fn add_proxied(cluster: &mut Cluster, mut node: TestNode, join: Option<String>) 
 
 /// Starts a cluster with a proxy in front of each node.
 pub fn proxied_cluster(nodes: impl Iterator<Item = TestNode>) -> (Cluster, Vec<Proxy>) {
-    let (mut cluster, mut proxies) = (Cluster { nodes: Vec::new() }, Vec::new());
+    let mut cluster = Cluster { nodes: Vec::new() };
+    let mut proxies = Vec::new();
     for node in nodes {
         let seed = cluster.nodes.first().map(|seed| seed.address.clone());
         proxies.push(add_proxied(&mut cluster, node, seed));
@@ -77,7 +78,8 @@ impl Scenario<'_> {
             assert!(last.elapsed() < TIMEOUT, "the clients are stuck after {done} puts");
             let now = self.done.load(Ordering::Relaxed);
             if now > done {
-                (done, last) = (now, Instant::now());
+                done = now;
+                last = Instant::now();
             }
             self.transfers += usize::from(self.cluster.rotate_leader(PARTITIONS, self.attempts));
             self.attempts += 1;
@@ -132,7 +134,8 @@ fn blind_puts_apply_once_despite_lost_responses() {
     let counts = env_number("COUNTS").unwrap_or(DEFAULT_COUNT);
     let env = TestEnv::new();
     let (cluster, proxies) = proxied_cluster(env.nodes(3));
-    let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let done = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let endpoints: Vec<_> = proxies.iter().map(|proxy| proxy.address().to_owned()).collect();
     let clients: Vec<Client> = (0..CLIENTS)
         .map(|_| {

@@ -9,7 +9,8 @@ fn an_empty_argument_does_not_mean_everything() {
     let env = TestEnv::new();
     let operator = Operator::new(&env, "node", 1, &[]);
     operator.quietly("distkv put a 1 && distkv queue put mail 1 && distkv user add ann");
-    let state = "distkv count; distkv user list";
+    operator.quietly("distkv role add app && distkv backup b");
+    let state = "distkv count; distkv user list; distkv role list; distkv quota list";
     let before = operator.quietly(state);
     for line in [
         "delete ''",
@@ -28,6 +29,20 @@ fn an_empty_argument_does_not_mean_everything() {
         "dump ''",
         "load ''",
         "restore '' --prefix a",
+        "restore b --prefix '' --overwrite",
+        "role grant app read ''",
+        "role revoke app ''",
+        "quota size '' 1GiB",
+        "quota size '' off",
+        "count ''",
+        "scan --prefix ''",
+        "scan --start ''",
+        "dump --prefix ''",
+        "watch --prefix ''",
+        "du ''",
+        "locks ''",
+        "leave",
+        "compact",
     ] {
         let output = operator.script(&format!("distkv {line}"));
         assert!(
@@ -39,30 +54,78 @@ fn an_empty_argument_does_not_mean_everything() {
 }
 
 #[test]
-fn a_glob_in_a_prefix_gets_a_warning() {
+fn an_empty_variable_is_refused_unless_a_flag_overrides_it() {
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    for name in ["ENDPOINTS", "CLUSTER_NAME", "TOKEN", "TOKEN_FILE", "TLS_DIR"] {
+        let variable = format!("DISTKV_{name}");
+        let output = operator.script(&format!("export {variable}=; distkv count"));
+        output.assert_refused("InvalidArgument", &[&variable, "is empty"]);
+    }
+    operator.quietly(
+        "at=$DISTKV_ENDPOINTS; export DISTKV_ENDPOINTS= DISTKV_YES=; distkv count --endpoints=$at",
+    );
+    for variable in ["DISTKV_JOIN", "DISTKV_DATA_DIR", "DISTKV_CONFIG"] {
+        let output =
+            operator.script(&format!("{variable}= \"$PROGRAM\" serve --listen=127.0.0.1:0"));
+        assert!(output.code == Some(1) && output.stderr.contains(variable), "{output:?}");
+    }
+}
+
+#[test]
+fn the_variable_of_peers_is_used() {
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    let serve = "\"$PROGRAM\" serve --listen=127.0.0.1:0 --join=$DISTKV_ENDPOINTS";
+    let output = operator.script(&format!("DISTKV_PEERS=$DISTKV_ENDPOINTS {serve}"));
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(output.stderr.contains("peers takes the place of join"), "{output:?}");
+}
+
+#[test]
+fn a_url_is_not_a_directory() {
+    let env = TestEnv::new();
+    let operator = Operator::new(&env, "node", 1, &[]);
+    operator.quietly("distkv backup b");
+    for line in [
+        "serve --listen=127.0.0.1:0 --data-dir=s3://bucket/shop",
+        "serve --listen=127.0.0.1:0 --backup-dir=s3://bucket/shop",
+        "restore b --data-dir=s3://bucket/shop",
+        "certs ca s3://bucket/shop",
+    ] {
+        let output = operator.script(&format!("\"$PROGRAM\" {line}"));
+        assert!(output.code != Some(0) && output.stderr.contains("is a URL"), "{line}: {output:?}");
+    }
+    assert!(!operator.dir.join("s3:").exists());
+}
+
+#[test]
+fn a_prefix_that_ends_with_an_asterisk_needs_a_flag() {
     let env = TestEnv::new();
     let operator = Operator::new(&env, "node", 1, &[]);
     operator.quietly("distkv put logs/1 x && distkv put 'dns/*.org' x && distkv role add app");
     operator.quietly("distkv backup b");
-    for (line, subject) in [
-        ("quota size 'logs/*' 1GiB", "this quota"),
-        ("role grant app read 'logs/*'", "this grant"),
-        ("delete-prefix 'logs/*'", "this prefix"),
-        ("count 'logs/*'", "this prefix"),
-        ("scan --prefix 'logs/*'", "this prefix"),
-        ("dump d --prefix 'logs/*'", "this prefix"),
-        ("restore b --prefix 'logs/*'", "this prefix"),
+    for line in [
+        "quota size 'logs/*' 1GiB",
+        "role grant app read 'logs/*'",
+        "role revoke app 'logs/*'",
+        "delete-prefix 'logs/*'",
+        "count 'logs/*'",
+        "scan --prefix 'logs/*'",
+        "dump d --prefix 'logs/*'",
+        "restore b --prefix 'logs/*'",
+        "commit --if-empty-prefix 'logs/*' --put a 1",
+        "locks 'logs/*'",
     ] {
-        let output = operator.script(&format!("distkv {line}"));
-        assert!(
-            output.stderr.contains(&format!("not a wildcard, so {subject}")),
-            "{line}: {output:?}"
-        );
-        output.ok();
+        let refused = operator.script(&format!("distkv {line}"));
+        refused.assert_refused("InvalidArgument", &["not a wildcard", "--literal"]);
+        let accepted = operator.script(&format!("distkv {line} --literal"));
+        assert!(!accepted.stderr.contains("wildcard"), "{line}: {accepted:?}");
+        accepted.ok();
     }
-    operator.quietly("distkv quota size 'logs/*' off && distkv quota size logs/ 1GiB");
-    assert_eq!(operator.quietly("distkv scan --prefix 'dns/*'"), "dns/*.org\tx\n");
-    assert_eq!(operator.quietly("distkv count 'dns/*'; distkv delete-prefix 'dns/*' -y"), "1\n1\n");
+    assert_eq!(operator.quietly("distkv scan --prefix 'dns/*' --literal"), "dns/*.org\tx\n");
+    assert_eq!(operator.quietly("distkv delete-prefix 'dns/*' --literal"), "1\n");
+    assert_eq!(operator.quietly("distkv count logs/"), "1\n");
 }
 
 #[test]
@@ -78,8 +141,8 @@ fn a_misspelt_variable_gets_a_warning_without_its_value() {
 
     // The missing file ends the node before it listens.
     let serve = "\"$PROGRAM\" serve --listen=127.0.0.1:0 --log-format=json --config=missing";
-    let output = operator.script(&format!("DISTKV_DATADIR=d DISTKV_PEERS=p {serve}"));
-    for words in ["did you mean DISTKV_DATA_DIR?", "DISTKV_PEERS is unknown"] {
+    let output = operator.script(&format!("DISTKV_DATADIR=d DISTKV_REGION=r {serve}"));
+    for words in ["did you mean DISTKV_DATA_DIR?", "DISTKV_REGION is unknown"] {
         let record = output.stderr.lines().find(|line| line.contains(words));
         assert!(record.is_some_and(|record| record.starts_with('{')), "{output:?}");
     }
@@ -116,7 +179,7 @@ fn a_partial_restore_declares_the_rules_of_its_keys() {
 
     // One prefix has keys, and the other a different rule.
     target.quietly("distkv put used/8/a 5 && distkv colocate other/ --segments=2");
-    let output = restore("--prefix ''");
+    let output = restore("--prefix '' --allow-all");
     assert_eq!(
         output.stderr.matches("without the backup's key group rule").count(),
         2,

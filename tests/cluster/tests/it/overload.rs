@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Scanners, TestEnv, eventually, write_burst};
 use kvcore::api::{Bytes, CallOptions, Client};
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 const WRITES: usize = 20_000;
 const CLIENTS: usize = 8;

@@ -279,7 +279,9 @@ fn rules_drop_syncs_and_fail_calls() {
     if let Some(dir) = child_dir() {
         let open =
             |name: &str| OpenOptions::new().read(true).write(true).open(dir.join(name)).unwrap();
-        let (dropped, broken, full) = (open("dropped"), open("broken"), open("full"));
+        let dropped = open("dropped");
+        let broken = open("broken");
+        let full = open("full");
         dropped.write_all_at(b"new", 0).unwrap();
         dropped.sync_data().unwrap();
         broken.write_all_at(b"new", 0).unwrap();
@@ -364,7 +366,9 @@ fn torn_writes_keep_random_unsynced_sectors() {
         fs::rename(dir.join("old name"), dir.join("new name")).unwrap();
         done();
     }
-    let (mut mixed, mut renamed, mut sizes) = (0, 0, std::collections::BTreeSet::new());
+    let mut mixed = 0;
+    let mut renamed = 0;
+    let mut sizes = std::collections::BTreeSet::new();
     for seed in 0..20 {
         let fixture = Fixture::new();
         fs::write(fixture.disk.data_dir().join("file"), [1; 512 * (SECTORS / 2)]).unwrap();

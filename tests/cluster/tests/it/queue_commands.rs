@@ -94,6 +94,19 @@ fn the_exit_status_acknowledges_or_retries_the_job() {
 }
 
 #[test]
+fn a_failed_job_backs_off_by_default() {
+    let env = TestEnv::new();
+    let cluster = start(&env);
+    put(&cluster, b"");
+    for _ in 0..6 {
+        assert_eq!(queue(&cluster, "run", &["--retry-delay=0", "--", "false"]).code, Some(1));
+    }
+    // The seventh failure delays it for more than 30 s.
+    assert_eq!(queue(&cluster, "run", &["--", "false"]).code, Some(1));
+    assert_eq!(counts(&cluster), [0, 1, 0, 0]);
+}
+
+#[test]
 fn a_dead_job_is_listed_requeued_and_deleted() {
     let env = TestEnv::new();
     let cluster = start(&env);
@@ -105,8 +118,8 @@ fn a_dead_job_is_listed_requeued_and_deleted() {
     let failed = queue(&cluster, "run", &["--max-attempts=1", "--", "false"]);
     assert!(failed.code == Some(1) && failed.stderr.contains("dead-letter"), "{failed:?}");
     assert_eq!(queue(&cluster, "dead", &[]).ok(), format!("{id}\t1\ta\\n\\xff\n"));
-    let (dead, error) =
-        (parsed(queue(&cluster, "dead", &["--json"])), "the command exited with status 1");
+    let dead = parsed(queue(&cluster, "dead", &["--json"]));
+    let error = "the command exited with status 1";
     let time = dead["died_at_ms"].as_u64().filter(|time| *time > 0).unwrap();
     assert_eq!(
         dead,
@@ -176,7 +189,7 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
 }
 
 #[test]
-fn lines_are_decoded_only_on_request() {
+fn lines_are_decoded_as_load_does_it() {
     let env = TestEnv::new();
     let cluster = start(&env);
     let put = |flags: &[&str], input: &[u8]| {
@@ -189,14 +202,15 @@ fn lines_are_decoded_only_on_request() {
         ("--encoding=utf-8", "\u{feff}é\r\nb".into()),
         ("--encoding=utf-8", utf16("\u{feff}é\r\nb\r\n")),
         ("--encoding=utf-16le", utf16("é\nb")),
+        ("--delay=0", "\u{feff}é\nb\n".into()),
+        ("--delay=0", utf16("\u{feff}é\r\nb\r\n")),
+        ("--delay=0", "é\rb\r".into()),
         ("--encoding=windows-1252", b"\xe9\nb\n".to_vec()),
     ] {
         assert_eq!(put(&[flag], &input).ok().lines().count(), 2);
         assert_eq!([next(), next()], ["é", "b"]);
     }
-    let raw = put(&[], "\u{feff}é\n".as_bytes());
-    assert!(raw.code == Some(0) && raw.stderr.contains("--encoding utf-8"), "{raw:?}");
-    assert_eq!(next(), "\u{feff}é");
+    put(&[], &utf16("ada\nbo\n")).assert_refused("InvalidArgument", &["--encoding utf-16le"]);
     let wrong = put(&["--encoding=utf-8"], b"a\n\xe9\n");
     assert!(wrong.code == Some(1) && wrong.stderr.contains("line=`2`"), "{wrong:?}");
     assert_eq!(counts(&cluster), [1, 0, 0, 0]);
@@ -263,7 +277,7 @@ fn the_worker_retries_and_reports_failures() {
         "{output:?}"
     );
     assert!(
-        [&id, "status 42", "dead-letter"].iter().all(|it| output.stderr.contains(it)),
+        [&id, "status 42", "dead-letter"].iter().all(|part| output.stderr.contains(part)),
         "{output:?}"
     );
     assert!(!run(&cluster, &["queue", "list"]).ok().contains("bills"));
@@ -342,19 +356,21 @@ fn the_worker_leaves_no_command_running() {
 }
 
 #[test]
-fn queues_are_kept_by_a_flag_and_restored_one_at_a_time() {
+fn queues_are_kept_unless_named_and_restored_one_at_a_time() {
     let env = TestEnv::new();
     let cluster = start(&env);
     let values = ["first", "second", "third"];
     spawn(&cluster, &["queue", "put", "mail", "--lines"]).finish(values.join("\n").into()).ok();
     run(&cluster, &["queue", "put", "mail2", "other"]).ok();
     run(&cluster, &["put", "_plain", ""]).ok();
-    assert_eq!(run(&cluster, &["delete-prefix", "_", "--keep-jobs"]).ok(), "1\n");
+    assert_eq!(run(&cluster, &["delete-prefix", "_"]).ok(), "1\n");
+    assert_eq!(run(&cluster, &["delete-prefix", "_queues/", "--keep-jobs"]).ok(), "0\n");
     let file = env.path().join("backup").display().to_string();
     run(&cluster, &["backup", &file]).ok();
-    assert!(run(&cluster, &["delete-prefix", "_"]).stderr.contains("--keep-jobs"));
+    assert_eq!(run(&cluster, &["delete-prefix", "_queues/"]).ok(), "8\n");
 
-    let restore = |prefix| run(&cluster, &["restore", &file, "--json", "--prefix", prefix]);
+    let restore =
+        |prefix| run(&cluster, &["restore", &file, "--json", "--allow-all", "--prefix", prefix]);
     for prefix in ["", "_queues/", "_queues/mail"] {
         let output = restore(prefix);
         assert!(

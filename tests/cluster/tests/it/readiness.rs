@@ -9,7 +9,7 @@ use cluster::{Cluster, TestEnv, distkv, distkv_with, ensure, eventually};
 #[test]
 fn the_first_node_may_die_once_three_are_ready_but_no_second() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 1, &["--in-memory"]);
+    let mut cluster = Cluster::of(&env, 1, &["--partitions=8", "--in-memory"]);
     distkv(&["put", "a", "1", "--endpoints", &cluster.endpoints()]).ok();
     for name in ["second", "third"] {
         cluster.add(env.node(name), &["--in-memory"]);
@@ -32,7 +32,7 @@ fn the_first_node_may_die_once_three_are_ready_but_no_second() {
 #[test]
 fn a_node_without_its_share_starts_with_a_warning_and_counts_as_lagging() {
     let env = TestEnv::new();
-    let cluster = Cluster::of(&env, 1, &["--in-memory"]);
+    let cluster = Cluster::of(&env, 1, &["--partitions=8", "--in-memory"]);
     cluster.set_paused(true);
     let mut second = env.node("second").with(&["--in-memory", "--join", &cluster.endpoints()]);
     second.start();
@@ -71,19 +71,6 @@ fn health_prints_json_when_no_node_answers() {
     assert_eq!((output.code, &printed["ok"]), (Some(1), &false.into()));
 }
 
-#[test]
-fn a_zone_or_weight_that_is_changed_below_level_11_is_reported() {
-    let env = TestEnv::new();
-    let mut node =
-        env.node("node").with(&["--partitions=1", "--zone=a", "--weight=2", "--feature-level=10"]);
-    node.start();
-    assert!(!node.stderr().contains("setting is ignored"), "{}", node.stderr());
-    node.stop("TERM");
-    node.set_flags(&["--zone=b", "--weight=3"]);
-    node.start();
-    assert_eq!(node.stderr().matches("setting is ignored").count(), 1, "{}", node.stderr());
-}
-
 fn probe(address: &str, path: &str) -> bool {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -97,7 +84,8 @@ fn a_node_can_serve_as_long_as_some_partition_has_a_quorum() {
     for (replicas, can_serve) in
         [("--replication-factor=1", true), ("--replication-factor=2", false)]
     {
-        let (env, http) = (TestEnv::new(), cluster::unused_address());
+        let env = TestEnv::new();
+        let http = cluster::unused_address();
         let mut cluster = Cluster::of(&env, 1, &["--partitions=4", replicas]);
         cluster.add(env.node("survivor"), &["--http-listen", &http]);
         cluster.wait_balanced(timeout);

@@ -27,7 +27,7 @@ fn fill(cluster: &Cluster, mib: u64) -> WriteLog {
 #[ignore = "long: make test-full"]
 fn nodes_join_leave_and_die_under_load() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &FLAGS);
+    let mut cluster = Cluster::of(&env, 3, &[&FLAGS[..], &["--partitions=8"]].concat());
     let preloaded = fill(&cluster, 64);
     // Use the default 5 s timeout, as applications do.
     let load = Load::start(cluster.default_client(), Plan::endless("live"));
@@ -156,14 +156,17 @@ fn the_move_rate_can_change_during_moves() {
     // Three senders at 1 MiB/s each, plus a burst allowance.
     let limit = |since: Instant| (3.0 * since.elapsed().as_secs_f64() + 12.0) * MIB as f64;
     throughout(Duration::from_secs(8), "the rate limit holds", || {
-        let (got, limit) = (received(&cluster), limit(started));
+        let got = received(&cluster);
+        let limit = limit(started);
         ensure(got as f64 <= limit, format!("{got} of at most {limit:.0} bytes"))
     });
     assert!(!cluster.ring().unwrap().moves.is_empty(), "moves are still in flight");
-    let (before, retuned) = (received(&cluster), Instant::now());
+    let before = received(&cluster);
+    let retuned = Instant::now();
     cluster.tune(Retune { move_rate: Some(0), ..Retune::default() });
     let more = eventually(BALANCE_TIMEOUT, "the old rate to be exceeded", || {
-        let (got, limit) = (received(&cluster).saturating_sub(before), limit(retuned));
+        let got = received(&cluster).saturating_sub(before);
+        let limit = limit(retuned);
         if got as f64 > limit { Ok(got) } else { Err(format!("{got} of {limit:.0} bytes")) }
     });
     println!("{} MiB in {:.1?}, then {}", before / MIB, retuned - started, more / MIB);

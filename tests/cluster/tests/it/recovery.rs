@@ -75,7 +75,7 @@ fn listing(dir: &Path) -> BTreeMap<PathBuf, (u64, std::time::SystemTime)> {
 #[test]
 fn a_backup_restores_in_both_ways_after_all_nodes_are_lost() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let dump = fill(&cluster, "key", 500, 4);
     assert!(follow(Section::Backup, &mut cluster, env.path()).contains("keys                500"));
     for section in [Section::Restore, Section::Online] {
@@ -90,7 +90,7 @@ fn a_backup_restores_in_both_ways_after_all_nodes_are_lost() {
 #[test]
 fn a_survivor_of_a_lost_quorum_is_salvaged_and_an_old_node_cannot_disturb_the_result() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     // Some keys are in the state, and the later ones only in the log.
     fill(&cluster, "flushed", 200, 4);
     cluster.replicas_of(0);
@@ -156,7 +156,7 @@ fn a_survivor_of_a_lost_quorum_is_salvaged_and_an_old_node_cannot_disturb_the_re
 #[test]
 fn a_restarted_survivor_serves_its_last_writes_to_stale_reads() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let dump = fill(&cluster, "key", 200, 1);
     let copy = env.path().join("copy");
     // Inspect the on-disk state in a copy, because the directory is locked.
@@ -179,9 +179,10 @@ fn a_restarted_survivor_serves_its_last_writes_to_stale_reads() {
 #[test]
 fn a_node_with_a_corrupt_log_is_rebuilt_only_from_a_quorum_and_a_lost_disk_is_replaced() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let dump = fill(&cluster, "key", 300, 64);
-    let (id, dir) = (cluster.nodes[2].id(), cluster.nodes[2].data_dir.clone());
+    let id = cluster.nodes[2].id();
+    let dir = cluster.nodes[2].data_dir.clone();
     cluster.nodes[2].stop("TERM");
     for segment in fs::read_dir(dir.join("log")).unwrap() {
         crate::corruption::corrupt(&segment.unwrap().path(), 4096..32 * 4096);
@@ -217,7 +218,7 @@ fn a_node_with_a_corrupt_log_is_rebuilt_only_from_a_quorum_and_a_lost_disk_is_re
 #[test]
 fn a_node_with_a_corrupt_metadata_replica_is_rebuilt() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     let dump = fill(&cluster, "key", 20, 1);
     cluster.nodes[2].stop("TERM");
     for table in files(&cluster.nodes[2].data_dir.join("state"), "sst") {
@@ -264,8 +265,8 @@ fn a_corrupt_only_replica_keeps_serving_after_a_scrub_and_is_salvaged_in_part() 
     assert_eq!(run(&node.address, &["get", "key999"]).len(), 64 * 16 + 1);
 
     node.stop("TERM");
-    let (dir, out) =
-        (node.data_dir.display().to_string(), format!("--out={}/salvaged", env.path().display()));
+    let dir = node.data_dir.display().to_string();
+    let out = format!("--out={}/salvaged", env.path().display());
     let refused = distkv(&["salvage", &dir, &out, "--json"]);
     refused.assert_refused("InvalidArgument", &["--allow-missing"]);
     let salvaged: serde_json::Value =

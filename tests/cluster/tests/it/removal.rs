@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Load, Plan, TestEnv, connect, distkv, eventually};
 use kvcore::api::{CallOptions, Kind, Retune, Status};
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 const PARTITIONS: u16 = 16;
 const BALANCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,7 +85,8 @@ fn removing_the_only_replica_needs_force_and_reports_the_loss() {
 fn assert_leave_needs_removal(cluster: &mut Cluster, leaver: usize, dead: usize) {
     let error = cluster.leave(leaver).unwrap_err();
     assert_eq!(error.kind(), Kind::InvalidArgument);
-    let (output, down) = (error.to_string(), cluster.nodes[dead].ready().node.clone());
+    let output = error.to_string();
+    let down = cluster.nodes[dead].ready().node.clone();
     assert!(output.contains(&down), "{output}");
     assert_eq!(cluster.load_of(leaver).unwrap().unwrap().state, "up");
     cluster.tune(Retune { moves_per_node: Some(4), ..Retune::default() });

@@ -43,7 +43,8 @@ fn every_section_with_commands_is_known() {
 
 /// Runs a section, with `backups` in the place of `/backups`. Returns what it printed.
 pub fn follow(section: Section, cluster: &mut Cluster, backups: &Path) -> String {
-    let (mut printed, mut starting) = (String::new(), Vec::<usize>::new());
+    let mut printed = String::new();
+    let mut starting = Vec::<usize>::new();
     for line in &sections()[section as usize].1 {
         let (command, nth) = line.split_once("# node ").unwrap_or((line, "1"));
         let nth = nth.parse::<usize>().unwrap() - 1;

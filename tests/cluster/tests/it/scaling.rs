@@ -8,7 +8,7 @@ use cluster::{
     Application, Cluster, Mix, MixPlan, TestEnv, distkv, ensure, eventually, partition_keys,
     retrying_client,
 };
-use kvcore::api::{CallOptions, Rescale};
+use kvcore::api::{CallOptions, Rescale, Retune};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -18,10 +18,12 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 fn a_default_cluster_grows_to_twelve_nodes_and_shrinks_to_three_under_load() {
     let env = TestEnv::exclusive();
     let mut cluster = Cluster::of(&env, 1, &[]);
+    // This also shortens the 5 minutes until new nodes count for splits.
+    cluster.tune(Retune { dead_node_timeout_ms: Some(30_000), ..Retune::default() });
     let application = Application::start(&cluster.endpoints());
     let plan = MixPlan { writers: 2, ..MixPlan::seeded("mix", 1) };
     let mut mix = Mix::start(&cluster.endpoints(), plan);
-    for (nodes, partitions) in [(3, 8), (12, 32)] {
+    for (nodes, partitions) in [(3, 1), (12, 32)] {
         let started = Instant::now();
         while cluster.nodes.len() < nodes {
             cluster.add(env.node(&format!("node-{}", cluster.nodes.len())), &[]);
@@ -54,7 +56,8 @@ fn a_default_cluster_grows_to_twelve_nodes_and_shrinks_to_three_under_load() {
     cluster.wait_balanced(TIMEOUT);
     println!("3 nodes after {:.1?}", started.elapsed());
     application.wait_for_progress(TIMEOUT);
-    let (report, stats) = (application.report(), mix.stop());
+    let report = application.report();
+    let stats = mix.stop();
     println!("{stats}\n{:?}", report.rounds);
     assert!(report.failed.is_empty() && stats.errors.is_empty(), "{:?}", report.failed);
     mix.check(&cluster.live_client()).unwrap();
@@ -67,9 +70,16 @@ fn two_hot_partitions_are_named_and_get_separate_leaders() {
     let cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     cluster.wait_balanced(TIMEOUT);
     let hot = Vec::from_iter(
-        cluster.nodes[0].led_partitions().unwrap().into_iter().take(2).map(|it| usize::from(it.0)),
+        cluster.nodes[0]
+            .led_partitions()
+            .unwrap()
+            .into_iter()
+            .take(2)
+            .map(|partition| usize::from(partition.0)),
     );
-    let (client, keys, done) = (cluster.client(), partition_keys(8), AtomicBool::new(false));
+    let client = cluster.client();
+    let keys = partition_keys(8);
+    let done = AtomicBool::new(false);
     let started = Instant::now();
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -86,7 +96,8 @@ fn two_hot_partitions_are_named_and_get_separate_leaders() {
         eventually(TIMEOUT, "the hot partitions to have separate leaders", || {
             thread::sleep(Duration::from_millis(200));
             let all = cluster.scaling().partitions;
-            let (first, second) = (&all[hot[0]], &all[hot[1]]);
+            let first = &all[hot[0]];
+            let second = &all[hot[1]];
             let apart = first.hot && second.hot && first.leader != second.leader;
             let ring = distkv(&["ring", "--endpoints", &cluster.endpoints()]).ok();
             let named =

@@ -50,7 +50,7 @@ fn a_rolling_restart_loses_nothing() {
 #[ignore = "long: make test-full"]
 fn a_rolling_restart_fails_no_call() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &[]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=8"]);
     // Shorter than failure detection plus an election.
     let timeout = Duration::from_millis(1000);
     let options = ClientOptions { timeout, ..ClientOptions::default() };

@@ -63,7 +63,8 @@ impl Fixture {
         let join = format!("--join={}", sender.address);
         let receiver =
             env.node("receiver").with_faulty_disk().with(&[&FLAGS[..], &[&join]].concat());
-        let (write_log, marked) = (load.stop(), Vec::new());
+        let write_log = load.stop();
+        let marked = Vec::new();
         Fixture { sender, receiver, write_log, marked, durable: false, env }
     }
 
@@ -91,11 +92,13 @@ impl Fixture {
             let marked = self.find_marked();
             let is_marked = |partition: u16| {
                 let prefix = format!("in-{partition}-");
-                marked
-                    .iter()
-                    .any(|it| it.file_name().unwrap().to_str().unwrap().starts_with(&prefix))
+                marked.iter().any(|marker| {
+                    marker.file_name().unwrap().to_str().unwrap().starts_with(&prefix)
+                })
             };
-            let leads = partitions.iter().any(|it| it.leader == node && is_marked(it.partition));
+            let leads = partitions
+                .iter()
+                .any(|placed| placed.leader == node && is_marked(placed.partition));
             ensure(leads, format!("{marked:?} {partitions:?}"))
         });
     }

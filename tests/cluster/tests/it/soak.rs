@@ -167,8 +167,9 @@ impl Soak<'_> {
             }
             Fault::Restarts => self.restart(),
             Fault::Transfers => {
-                for (turn, it) in self.cluster.scaling().partitions.iter().enumerate() {
-                    self.cluster.transfer(PartitionId(it.partition), (any + turn) % (OLDEST + 1));
+                for (turn, placed) in self.cluster.scaling().partitions.iter().enumerate() {
+                    self.cluster
+                        .transfer(PartitionId(placed.partition), (any + turn) % (OLDEST + 1));
                 }
             }
             Fault::JoinAndLeave => self.join_and_leave(),
@@ -178,7 +179,8 @@ impl Soak<'_> {
                 self.cluster.replicate(3, TIMEOUT);
             }
             Fault::Backup => {
-                let (client, file) = (self.cluster.client(), self.env.path().join("backup"));
+                let client = self.cluster.client();
+                let file = self.env.path().join("backup");
                 let result = client.backup(file.clone(), BackupOptions::default()).wait().unwrap();
                 assert_eq!(api::verify_backup(file, None).wait().unwrap(), result);
                 client.close();
@@ -190,7 +192,8 @@ impl Soak<'_> {
     fn split_below(&mut self, limit: usize) -> bool {
         let partitions = self.cluster.scaling().partitions;
         if partitions.len() < limit {
-            self.cluster.split(partitions.iter().map(|it| it.partition).min().unwrap(), TIMEOUT);
+            self.cluster
+                .split(partitions.iter().map(|placed| placed.partition).min().unwrap(), TIMEOUT);
         }
         partitions.len() < limit
     }
@@ -248,7 +251,8 @@ impl Soak<'_> {
     /// Restarts all but the oldest node, and samples resource usage after a period without faults.
     fn sample(&mut self, fault_free: Duration) -> Vec<Usage> {
         self.restart();
-        let (until, last) = (Instant::now() + fault_free, fault_free / 4);
+        let until = Instant::now() + fault_free;
+        let last = fault_free / 4;
         self.run_for(fault_free - last);
         // The application's blocking reads keep a varying number of pool threads alive.
         self.application.set_paused(true);
@@ -323,8 +327,8 @@ fn continuous_faults_lose_no_data_and_leak_nothing() {
         injected: BTreeMap::new(),
         joins: 0,
     };
-    let (sixth, max_gap) =
-        ((span / 6).min(FIRST_SAMPLE_BY), (span / 60).min(Duration::from_secs(20)));
+    let sixth = (span / 6).min(FIRST_SAMPLE_BY);
+    let max_gap = (span / 60).min(Duration::from_secs(20));
     let fault_free = sixth / 2;
     soak.inject_until(sixth - fault_free, max_gap);
     while span >= MIN_LEAK_CHECK_RUN && soak.split_below(SAMPLED_PARTITIONS) {}

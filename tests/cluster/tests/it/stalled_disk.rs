@@ -63,7 +63,8 @@ fn reads_from_disk_run_in_parallel_and_block_no_cached_read() {
     let env = TestEnv::new();
     let mut node = env.node("node").with_faulty_disk().with(&["--partitions=1"]);
     node.start();
-    let (client, options) = (retrying_client(&node.address), CallOptions::default);
+    let client = retrying_client(&node.address);
+    let options = CallOptions::default;
     let puts = (0..10)
         .map(|key| Change::Put { key: key.to_string().into(), value: vec![key; 20_000].into() });
     client.batch(puts.collect(), options()).wait().unwrap();
@@ -101,7 +102,8 @@ fn slow_requests_and_slow_syncs_are_logged_without_their_data() {
 fn ok_to_stop_notices_a_hung_disk_in_an_idle_cluster() {
     let env = TestEnv::new();
     let cluster = start_cluster(&env, 3, "--partitions=1");
-    let (hung, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let hung = &cluster.nodes[0];
+    let other = &cluster.nodes[1];
     for queried in [other, hung] {
         let endpoints = format!("--endpoints={}", queried.address);
         distkv(&["ok-to-stop", &other.address, "--wait=30", &endpoints]).ok();
@@ -116,13 +118,15 @@ fn ok_to_stop_notices_a_hung_disk_in_an_idle_cluster() {
 fn leadership_leaves_a_stalled_disk_and_returns_when_it_works() {
     let env = TestEnv::new();
     let cluster = start_cluster(&env, 3, "--partitions=4");
-    let (client, endpoints) = (cluster.client(), cluster.endpoints_flag());
+    let client = cluster.client();
+    let endpoints = cluster.endpoints_flag();
     let write_all = || {
         for key in partition_keys(4) {
             client.put(key.into(), "1".into(), CallOptions::default()).wait().unwrap();
         }
     };
-    let (stalled, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let stalled = &cluster.nodes[0];
+    let other = &cluster.nodes[1];
     let wait_leading = |wanted: bool| {
         eventually(TIMEOUT, "leadership to move", || {
             let status = stalled.status()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Direct, Load, Plan, TestNode, WriteLog, ensure, eventually};
 use kvcore::api::Bytes;
-use kvcore::types::Token;
+use kvcore_types::Token;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

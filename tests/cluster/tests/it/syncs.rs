@@ -10,7 +10,7 @@
 //! - A zero-filled spare segment: this sync only saves time later. Segment data is synced when it is written.
 //! - The log directory on open: starting a segment syncs it too, before anything is acknowledged.
 //! - Freeing segments: these syncs are needed, but the window is too short to hit from here. The tests in
-//!   `kvcore/src/wal/` cover every crash point on a simulated disk.
+//!   `kvcore/crates/storage/src/wal/` cover every crash point on a simulated disk.
 //! - RocksDB's informational `OPTIONS` file, and its `IDENTITY`.
 
 use std::time::Duration;

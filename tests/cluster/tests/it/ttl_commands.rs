@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Cluster, Output, TestEnv, ensure, eventually};
-use kvcore::api::{CallOptions, Expiry};
+use kvcore::api::{CallOptions, Expiry, PutOptions};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,7 +69,7 @@ fn dump_and_load_keep_ttls() {
     let lease = client.lease(Duration::from_secs(3000), CallOptions::default()).wait().unwrap();
     let expiry = Expiry::Lease(lease.id());
     client
-        .put_with("leased".into(), "3".into(), expiry, None, CallOptions::default())
+        .put("leased".into(), "3".into(), PutOptions { expiry, ..PutOptions::default() })
         .wait()
         .unwrap();
     assert_eq!(object(source.cli(&["ttl", "leased", "--json"]))["leased"], true);

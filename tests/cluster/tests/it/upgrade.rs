@@ -51,8 +51,6 @@ impl Scenario {
             return;
         }
         upgrade("finalize").assert_refused("InvalidArgument", &["older version"]);
-        // The TTL lookups of a dump must not fail on older nodes.
-        assert!(!distkv(&["dump", "--timeout=20", "--endpoints", &endpoints]).ok().is_empty());
         distkv(&["health", "--wait", "--endpoints", &endpoints]).ok();
         assert!((1..3).all(|nth| self.replace(nth, binary())));
         upgrade("finalize").ok();
@@ -66,7 +64,8 @@ impl Scenario {
 #[test]
 #[ignore = "long: make test-full"]
 fn rolling_upgrade_and_rollback_lose_nothing() {
-    let (old, new) = (older(), binary());
+    let old = older();
+    let new = binary();
     let old = match &old {
         Some(old) => {
             println!("from {} to {}", old.display(), new.display());
@@ -112,9 +111,19 @@ fn rolling_upgrade_and_rollback_lose_nothing() {
 }
 
 #[test]
+fn a_cluster_cannot_be_created_below_the_level_of_the_previous_release() {
+    let env = TestEnv::new();
+    let mut node = env.node("node").with(&["--feature-level=17"]);
+    node.fail_to_start().assert_refused("InvalidArgument", &["omit it", "lowest=`18`"]);
+    let cluster = Cluster::of(&env, 1, &[]);
+    let status = distkv(&["upgrade", "status", &cluster.endpoints_flag()]).ok();
+    assert!(status.starts_with("feature level 19: nothing to finalize"), "{status}");
+}
+
+#[test]
 fn finalizing_needs_every_member_and_locks_every_directory() {
     let env = TestEnv::new();
-    let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--feature-level=0"]);
+    let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--feature-level=18"]);
     let endpoints = cluster.endpoints();
     let upgrade = |action| distkv(&["upgrade", action, "--endpoints", &endpoints, "--timeout=2"]);
     let locked = |cluster: &Cluster| {
@@ -122,44 +131,17 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
             .nodes
             .iter()
             .map(|node| std::fs::read_to_string(node.data_dir.join("identity.json")).unwrap());
-        identities.filter(|text| text.contains("\"format\": 19")).count()
+        identities.filter(|text| text.contains("\"format\": 20")).count()
     };
-    assert!(upgrade("status").ok().starts_with("feature level 0"));
+    assert!(upgrade("status").ok().starts_with("feature level 18"));
     cluster.nodes[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.nodes[2].start();
-    eventually(TIMEOUT, "level 18", || {
+    eventually(TIMEOUT, "level 19", || {
         let finalized = upgrade("finalize");
-        ensure(upgrade("status").stdout.starts_with("feature level 18"), finalized.stderr)
+        ensure(upgrade("status").stdout.starts_with("feature level 19"), finalized.stderr)
     });
     assert_eq!(locked(&cluster), 3);
     cluster.add(env.node("late"), &[]);
     assert_eq!(locked(&cluster), 4);
-}
-
-#[test]
-fn coordination_needs_feature_level_4() {
-    let env = TestEnv::new();
-    let cluster = Cluster::of(&env, 1, &["--partitions=2", "--feature-level=3"]);
-    let at = cluster.endpoints_flag();
-    let run = |arguments: &[&str]| distkv(&[arguments, &["--timeout=20", &at]].concat());
-    let expiring = env.path().join("expiring");
-    std::fs::write(&expiring, "b\t2\tttl_ms=600000\n").unwrap();
-    let load = ["load", expiring.to_str().unwrap(), "--format=tsv"];
-    let lock = ["lock", "job", "--timeout=20", &at, "--", "true"];
-
-    run(&["put", "a", "1"]).ok();
-    for refused in
-        [&["put", "a", "2", "--ttl=600"][..], &["ttl", "a", "--set=600"], &["watch", "a"], &load]
-    {
-        run(refused).assert_refused("Unsupported", &["feature level 4"]);
-    }
-    distkv(&lock).assert_refused("Unsupported", &["feature level 4"]);
-    assert_eq!(run(&["dump", "--format=tsv"]).ok(), "a\t1\n");
-
-    run(&["upgrade", "finalize"]).ok();
-    assert_eq!(run(&["ttl", "a"]).ok(), "never\n");
-    run(&load).ok();
-    assert!(run(&["dump", "--format=tsv"]).ok().starts_with("a\t1\nb\t2\tttl_ms="));
-    distkv(&lock).ok();
 }

@@ -140,7 +140,8 @@ fn run_scripts(runner: &Path, scripts: &Path, timeout: Duration) -> Result<Repor
         let lines = BufReader::new(output).lines().map_while(Result::ok);
         lines.map(|line| sender.send(line)).take_while(Result::is_ok).for_each(drop);
     });
-    let (mut result, mut last) = (Report::default(), String::new());
+    let mut result = Report::default();
+    let mut last = String::new();
     loop {
         match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(line) => {

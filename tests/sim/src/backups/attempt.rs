@@ -91,7 +91,8 @@ impl Attempt {
     pub fn run(&self) -> Result<AttemptResult, String> {
         let part = self.disk.map(|host| format!("{}.part", path(host)));
         let has_part = || part.as_ref().is_some_and(|part| Path::new(part).exists());
-        let (report, had_part) = (Report::default(), has_part());
+        let report = Report::default();
+        let had_part = has_part();
         let options = ClientOptions {
             timeout: CALL_TIMEOUT,
             connect_timeout: CALL_TIMEOUT,
@@ -117,7 +118,8 @@ impl Attempt {
         after: Duration,
         cut_power: bool,
     ) -> Result<AttemptResult, String> {
-        let (report, node) = (Report::default(), slot.node().ok_or("the node is not up")?);
+        let report = Report::default();
+        let node = slot.node().ok_or("the node is not up")?;
         let used = node.clone();
         self.spawn(slot.host(), &report, move || used.client());
         sleep_until(self.start + after);
@@ -143,7 +145,8 @@ impl Attempt {
         report: &Report,
         connect: impl FnOnce() -> Result<Client, Error> + Send + 'static,
     ) {
-        let (attempt, report) = (self.clone(), report.clone());
+        let attempt = self.clone();
+        let report = report.clone();
         machine::spawn_on(host, move || {
             let result = connect().and_then(|client| attempt.back_up(&client, &report));
             report.0.lock().unwrap().result = Some(result);
@@ -155,7 +158,8 @@ impl Attempt {
             Some(host) => Destination::File(path(host).into()),
             None => Destination::Stream(Box::new(report.clone())),
         };
-        let (mut options, report) = (BackupOptions::default(), report.clone());
+        let mut options = BackupOptions::default();
+        let report = report.clone();
         options.progress = Some(Arc::new(move |progress: Progress| {
             report.0.lock().unwrap().copied = progress.done == progress.total;
         }));

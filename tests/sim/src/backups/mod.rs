@@ -93,7 +93,8 @@ impl Backups {
         let Some(slot) = up.choose(&mut self.random) else { return };
         self.disk = slot.host();
         machine::heal_disk(self.disk);
-        let (coordinator, start) = (slot.host(), machine::elapsed());
+        let coordinator = slot.host();
+        let start = machine::elapsed();
         let attempt = Attempt { coordinator, start, disk: Some(self.disk), cancel_after: None };
         let result = attempt.kill(
             slot,
@@ -116,7 +117,8 @@ impl Backups {
 
     /// Waits for the last backup, and returns the first violation.
     pub fn join(&mut self) -> Result<(), String> {
-        let (killed, workload) = (self.killed.take(), self.joined());
+        let killed = self.killed.take();
+        let workload = self.joined();
         if let Some(reason) = workload.violation.take() {
             return Err(format!("backup: {reason}"));
         }
@@ -209,13 +211,14 @@ impl Workload {
         let random = &mut self.random;
         let (&coordinator, others) = up.split_first()?;
         let other = *others.choose(random)?;
-        let (mut start, mut duration) = (burst + BURST.mul_f64(random.random()), TYPICAL_DURATION);
+        let mut start = burst + BURST.mul_f64(random.random());
+        let mut duration = TYPICAL_DURATION;
         let mut transfers = Range::default();
         if faults && random.random_bool(0.4) {
             // The leader lookup takes one delay. The other node then takes its view one delay after the rest.
             let skew = random.random_range(SKEW);
-            (start, duration) =
-                (burst + BURST - skew.mul_f64(1.0 + random.random::<f64>()), 4 * skew);
+            start = burst + BURST - skew.mul_f64(1.0 + random.random::<f64>());
+            duration = 4 * skew;
             machine::delay_link(coordinator, other, skew, start..start + duration);
             transfers = start + skew..start + 3 * skew;
         }

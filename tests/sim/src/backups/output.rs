@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Cursor;
 
 use kvcore::api::{BackupInfo, Bytes, Error, Revision, Source};
-use kvcore::backup::Reader;
+use kvcore_archive::backup::Reader;
 
 use super::attempt::{AttemptResult, Outcome};
 

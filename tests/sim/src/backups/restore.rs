@@ -35,7 +35,8 @@ pub fn check(backup: &Backup, online: bool, highest: Revision) -> Result<(), Str
     compare(backup, &client)?;
     for names in keys(u64::MAX) {
         let put = client.put(names[0].clone(), "0".into(), CallOptions::default());
-        let (revision, earlier) = (put.wait().map_err(failed)?, highest.max(info.revision));
+        let revision = put.wait().map_err(failed)?;
+        let earlier = highest.max(info.revision);
         if revision <= earlier {
             return Err(format!("the new revision {revision} is not above {earlier}"));
         }

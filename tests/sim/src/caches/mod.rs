@@ -13,7 +13,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Client, Consistency, Entry, Expiry, Kind, Node, Result,
+    Bytes, CallOptions, Change, Changed, Client, Consistency, Entry, Expiry, Kind, Node,
+    PutOptions, Result,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -46,8 +47,6 @@ struct History {
     seed: u64,
     /// Whether faults are timed: the calls are then more frequent, and never pause.
     is_targeted: bool,
-    /// Whether a batch is atomic after a split.
-    has_roots: bool,
     registers: [[Register; NAMES.len()]; ROOTS],
     /// If below `ROOTS`, the only partition that is read.
     focus: AtomicUsize,
@@ -70,12 +69,11 @@ pub struct Caches {
 
 impl Caches {
     /// Call this before the nodes start.
-    pub fn new(seed: u64, is_targeted: bool, has_roots: bool) -> Caches {
+    pub fn new(seed: u64, is_targeted: bool) -> Caches {
         let register = |root, name| Register { key: key_in(root, name), seen: AtomicU64::new(0) };
         let history = Arc::new(History {
             seed,
             is_targeted,
-            has_roots,
             registers: std::array::from_fn(|root| NAMES.map(|name| register(root, name))),
             focus: AtomicUsize::new(ROOTS),
             expiring: AtomicU64::default(),
@@ -92,9 +90,11 @@ impl Caches {
     /// and has a cache, like a worker of a shared store.
     pub fn start(&mut self, endpoints: &[String]) {
         for nth in 0..ROOTS + 3 {
-            let (history, endpoints) = (self.history.clone(), endpoints.join(","));
+            let history = self.history.clone();
+            let endpoints = endpoints.join(",");
             self.threads.push(thread::spawn(move || {
-                let (client, mut random) = (connect(&endpoints), history.random(nth));
+                let client = connect(&endpoints);
+                let mut random = history.random(nth);
                 if nth == ROOTS + 2 {
                     #[cfg(feature = "machine")]
                     let client = client.with_read_cache();
@@ -180,7 +180,8 @@ impl History {
     }
 
     fn fail(&self, what: &str, key: &Bytes) {
-        let (host, now) = (machine::current_host(), machine::elapsed());
+        let host = machine::current_host();
+        let now = machine::elapsed();
         self.violation
             .get_or_init(|| format!("a lease read of {key:?} on host {host} at {now:?} {what}"));
     }
@@ -192,7 +193,8 @@ impl History {
     }
 
     fn batch(&self, client: &Client, root: usize, random: &mut SmallRng) {
-        let (pair, value) = (PAIR.map(|nth| &self.registers[root][nth]), random.random::<u64>());
+        let pair = PAIR.map(|nth| &self.registers[root][nth]);
+        let value = random.random::<u64>();
         if let Ok(changed) = client.batch(puts(&pair, value), options()).wait() {
             record(&pair, changed.into_iter().map(Result::ok));
         }
@@ -212,12 +214,14 @@ impl History {
         match state % 3 {
             0 => {
                 self.lives_until.store(now_us() + TTL.as_micros() as u64, SeqCst);
-                let put = client.put_with(
+                let put = client.put(
                     expiring_key(state),
                     Bytes::new(),
-                    Expiry::After(TTL),
-                    None,
-                    options(),
+                    PutOptions {
+                        call: options(),
+                        expiry: Expiry::After(TTL),
+                        ..PutOptions::default()
+                    },
                 );
                 self.expiring.fetch_max(state + if put.wait().is_ok() { 1 } else { 3 }, SeqCst);
             }
@@ -235,7 +239,8 @@ impl History {
     }
 
     fn get(&self, client: &Client, register: &Register) -> Result<()> {
-        let (seen, get) = (register.seen.load(SeqCst), client.get(register.key.clone(), options()));
+        let seen = register.seen.load(SeqCst);
+        let get = client.get(register.key.clone(), options());
         let is_immediate = get.is_ready();
         self.check(register, seen, get.wait()?.as_ref());
         self.immediate[machine::current_host()].fetch_add(is_immediate.into(), SeqCst);
@@ -244,18 +249,20 @@ impl History {
 
     fn get_pair(&self, client: &Client, pair: [&Register; 2]) -> Result<()> {
         let seen = pair.map(|register| register.seen.load(SeqCst));
-        let found = client.get_many(pair.map(|it| it.key.clone()).into(), options()).wait()?;
+        let found =
+            client.get_many(pair.map(|register| register.key.clone()).into(), options()).wait()?;
         let found = found.into_iter().collect::<Result<Vec<_>>>()?;
         (0..2).for_each(|nth| self.check(pair[nth], seen[nth], found[nth].as_ref()));
         let value = |nth: usize| found[nth].as_ref().map(|entry| &entry.value);
-        if self.has_roots && value(0) != value(1) {
+        if value(0) != value(1) {
             self.fail("saw a part of a batch", &pair[0].key);
         }
         Ok(())
     }
 
     fn get_expiring(&self, client: &Client) -> Result<()> {
-        let (state, lives_until) = (self.expiring.load(SeqCst), self.lives_until.load(SeqCst));
+        let state = self.expiring.load(SeqCst);
+        let lives_until = self.lives_until.load(SeqCst);
         let key = expiring_key(state);
         match (state % 3, client.get(key.clone(), options()).wait()?) {
             (1, None) if now_us() < lives_until => self.fail("missed its creation", &key),
@@ -268,7 +275,10 @@ impl History {
 }
 
 fn puts(registers: &[&Register], value: u64) -> Vec<Change> {
-    let put = |it: &&Register| Change::Put { key: it.key.clone(), value: value.to_string().into() };
+    let put = |register: &&Register| Change::Put {
+        key: register.key.clone(),
+        value: value.to_string().into(),
+    };
     registers.iter().map(put).collect()
 }
 

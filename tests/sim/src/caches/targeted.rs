@@ -50,14 +50,15 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     use Event::{
         Declaration, Isolation, Kill, Pause, SlowLinks, SoleVoterRestart, Split, Transfer, Ttl,
     };
-    let mut caches = Caches::new(seed, true, true);
+    let mut caches = Caches::new(seed, true);
     let mut slots = HOSTS.map(|host| NodeSlot::new(host, None));
     for slot in &mut slots {
         slot.bootstrap_expect = Some(4);
         slot.start(&HOSTS);
     }
     let endpoints = HOSTS.map(address);
-    let (admin, history) = (connect(&endpoints.join(",")), caches.history.clone());
+    let admin = connect(&endpoints.join(","));
+    let history = caches.history.clone();
     caches.start(&endpoints);
     let random = SmallRng::seed_from_u64(seed.rotate_left(24));
     let mut cluster = Cluster { slots, admin, history: &history, random };
@@ -93,15 +94,15 @@ impl Cluster<'_> {
         let placed = scaling
             .partitions
             .iter()
-            .find(|it| usize::from(it.partition) == root)
+            .find(|placed| usize::from(placed.partition) == root)
             .ok_or("no root")?;
         let (replicas, others): (Vec<_>, Vec<_>) =
             (0..HOSTS.len()).partition(|nth| placed.nodes.contains(&self.id(*nth).to_string()));
         let holder = *others.choose(&mut self.random).ok_or("every node has a replica")?;
         // A restarted node would wait for a member that is cut off.
         let is_worker = matches!(event, Event::SoleVoterRestart);
-        let (host, partition) =
-            (if is_worker { WORKER } else { HOSTS[holder] }, PartitionId(root as u16));
+        let host = if is_worker { WORKER } else { HOSTS[holder] };
+        let partition = PartitionId(root as u16);
         self.history.focus.store(root, SeqCst);
         let hits = || self.history.immediate[host].load(SeqCst);
         let before = hits();
@@ -181,8 +182,8 @@ impl Cluster<'_> {
 
     /// Without faults, a cached key is absent as soon as a TTL that it gets later has ended.
     fn check_ttl(&self, root: usize, holder: usize) -> kvcore::api::Result<()> {
-        let (key, client) =
-            (key_in(root, "cached until"), self.slots[holder].node().unwrap().client()?);
+        let key = key_in(root, "cached until");
+        let client = self.slots[holder].node().unwrap().client()?;
         self.admin.put(key.clone(), Bytes::new(), CallOptions::default()).wait()?;
         client.get(key.clone(), options()).wait()?;
         self.admin.set_ttl(key.clone(), Some(TTL), CallOptions::default()).wait()?;

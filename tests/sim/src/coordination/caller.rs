@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use cluster::is_expected;
 use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Client, Error, Expiry, Fence, Kind, LeaseId, Op, Result,
-    Revision, Transaction,
+    Bytes, CallOptions, Change, Changed, Client, CommitOptions, DeleteOptions, Error, Expiry,
+    Fence, Kind, LeaseId, Op, PutOptions, Result, Revision, Transaction,
 };
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -115,22 +115,25 @@ impl<'a> Caller<'a> {
         let plain = fence.is_none()
             && actions.iter().all(|(_, action)| matches!(action, Action::Put | Action::Delete));
         let call = match (&writes[..], self.random.random_range(0..4)) {
-            ([(Change::Put { key, value }, expiry)], 0..3) => Call::Put(self.client.put_with(
+            ([(Change::Put { key, value }, expiry)], 0..3) => Call::Put(self.client.put(
                 key.clone(),
                 value.clone(),
-                *expiry,
-                fence,
-                options(),
+                PutOptions { call: options(), expiry: *expiry, fence },
             )),
-            ([(Change::Delete { key }, _)], 0..3) => {
-                Call::Delete(self.client.delete_with(key.clone(), fence, options()))
-            }
+            ([(Change::Delete { key }, _)], 0..3) => Call::Delete(
+                self.client.delete(key.clone(), DeleteOptions { call: options(), fence }),
+            ),
             (_, 0..2) if plain => {
                 let changes = writes.into_iter().map(|(change, _)| change).collect();
                 Call::Batch(self.client.batch(changes, options()))
             }
             _ if self.random.random() => {
-                Call::Commit(self.client.commit_with(Vec::new(), writes, fence, options()))
+                let (writes, expiries) = writes.into_iter().unzip();
+                Call::Commit(self.client.commit(
+                    Vec::new(),
+                    writes,
+                    CommitOptions { call: options(), expiries, fence },
+                ))
             }
             _ => self.start_transaction(writes, fence).unwrap_or_else(Call::Failed),
         };
@@ -175,7 +178,7 @@ impl<'a> Caller<'a> {
         for (change, expiry) in writes {
             existed.push(match change {
                 Change::Put { key, value } => {
-                    transaction.put_with(key, value, expiry).map(|()| false)?
+                    transaction.put(key, value, expiry).map(|()| false)?
                 }
                 Change::Delete { key } => {
                     let found = self.wait(transaction.get(key.clone()))?;
@@ -221,7 +224,8 @@ impl<'a> Caller<'a> {
         let now = machine::elapsed();
         let history = &mut *self.shared.history();
         let write = &mut history.writes[id];
-        (write.returned, write.outcome) = (now, outcome(result));
+        write.returned = now;
+        write.outcome = outcome(result);
         match result {
             Ok(Changed::Put { revision }) => write.revision = Some(*revision),
             Ok(Changed::Deleted { existed: false }) if write.effect == Effect::Delete => {

@@ -49,7 +49,8 @@ pub fn run(shared: &Arc<Shared>, random: SmallRng) {
 
 /// Reads the key of an acknowledged put through a random read path.
 fn read_key(caller: &mut Caller, id: WriteId) {
-    let (key, invoked) = (caller.shared.history().writes[id].key.clone(), machine::elapsed());
+    let key = caller.shared.history().writes[id].key.clone();
+    let invoked = machine::elapsed();
     let options = match caller.random.random_range(0..3) {
         0 => CallOptions { consistency: Consistency::Lease, ..options() },
         1 => {
@@ -65,7 +66,8 @@ fn read_key(caller: &mut Caller, id: WriteId) {
     let history = &mut *caller.shared.history();
     match found {
         Ok(Some(entry)) => {
-            let (value, revision) = (Some(decode(&entry.value)), entry.revision);
+            let value = Some(decode(&entry.value));
+            let revision = entry.revision;
             history.reads.push(Read { key, invoked, value, revision });
         }
         Ok(None) => {

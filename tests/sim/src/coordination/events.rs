@@ -21,7 +21,8 @@ pub fn check(history: &History, last: &State) -> Result<(), String> {
         let events = changes.get(key).map_or(&[][..], Vec::as_slice);
         let log = Log { history, key, events };
         log.check().map_err(|reason| format!("`{key}`: {reason}"))?;
-        let (value, stored) = (events.last().and_then(|event| event.value), last.get(key).copied());
+        let value = events.last().and_then(|event| event.value);
+        let stored = last.get(key).copied();
         if value != stored {
             return Err(format!(
                 "`{key}`: the events end with {value:?}, the final state is {stored:?}"
@@ -186,7 +187,8 @@ mod tests {
             let events =
                 indexes.iter().map(|index| history.watches[0].events[*index].clone()).collect();
             let synced = before_marker.map(|count| (count, second(27)));
-            let (invoked, opened) = (second(25), second(26));
+            let invoked = second(25);
+            let opened = second(26);
             history.watches.push(WatchHistory {
                 initial: true,
                 invoked,
@@ -216,7 +218,8 @@ mod tests {
     fn rejects_repeated_reordered_and_aborted_events() {
         let reordered = |history: &mut History| {
             let events = &mut history.watches[0].events;
-            (events[0].value, events[1].value) = (Some(1), Some(0));
+            events[0].value = Some(1);
+            events[1].value = Some(0);
         };
         assert_rejected(check_changed(reordered), "later put");
         assert_rejected(check_changed(|one| one.watches[0].events[1].revision = 1), "out of order");

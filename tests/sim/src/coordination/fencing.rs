@@ -20,7 +20,8 @@ pub fn check(history: &History) -> Result<(), String> {
         for event in events {
             let Some(write) = event.value.map(|id| &history.writes[id]) else { continue };
             let Some(grant) = write.fence else { continue };
-            let (token, ended) = (history.grants[grant].token, ended(history, grant));
+            let token = history.grants[grant].token;
+            let ended = ended(history, grant);
             if token < largest {
                 return Err(format!("a fenced write follows one with a larger token: {write:?}"));
             }
@@ -116,7 +117,8 @@ mod tests {
         let after_write = |history: &mut History| {
             history.apply(Effect::Put, 21).fence = Some(1);
             let delayed = history.apply(Effect::Put, 14);
-            (delayed.fence, delayed.outcome) = (Some(0), Outcome::Unknown);
+            delayed.fence = Some(0);
+            delayed.outcome = Outcome::Unknown;
         };
         assert_rejected(check_changed(after_write), "larger token");
     }

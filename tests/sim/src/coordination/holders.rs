@@ -70,7 +70,8 @@ fn record_grant(
     token: Option<Revision>,
     is_lost: impl Fn() -> bool + 'static,
 ) -> GrantId {
-    let (returned, held_until) = (machine::elapsed(), earliest_expiry(invoked, ttl));
+    let returned = machine::elapsed();
+    let held_until = earliest_expiry(invoked, ttl);
     let grant = caller.shared.history().grants.len();
     let record = Grant { token, invoked, returned, held_until, ..Grant::default() };
     caller.shared.history().grants.push(record);
@@ -94,9 +95,11 @@ fn abandon(caller: &mut Caller, owner: &Client) {
 
 fn hold_lease(caller: &mut Caller, owner: Client) {
     caller.pause(3);
-    let (invoked, ttl) = (machine::elapsed(), caller.random.random_range(TTL));
+    let invoked = machine::elapsed();
+    let ttl = caller.random.random_range(TTL);
     let Ok(lease) = caller.wait(owner.lease(ttl, options())) else { return };
-    let (id, sampled) = (lease.id(), lease.clone());
+    let id = lease.id();
+    let sampled = lease.clone();
     let grant = record_grant(caller, (invoked, ttl), None, move || sampled.is_lost());
     let prefix = format!("{PREFIX}lease {grant} ");
     let keys: Vec<Key> = (0..4).map(|number| key(&prefix, number)).collect();
@@ -154,7 +157,8 @@ fn leased_puts(
 
 fn hold_lock(caller: &mut Caller, owner: Client) {
     caller.pause(6);
-    let (invoked, ttl) = (machine::elapsed(), caller.random.random_range(TTL));
+    let invoked = machine::elapsed();
+    let ttl = caller.random.random_range(TTL);
     let hangs = caller.random.random_bool(0.2);
     let mut options = LockOptions::default();
     options.manual_renewal = hangs;
@@ -223,10 +227,10 @@ fn acquire(
     let mut names = (0..).map(|number| bytes(format!("{seed} {number}")));
     let name = names.find(|name| partition(&fence(name, 1).key) != PLAIN_PARTITION).unwrap();
     if election {
-        caller.wait(owner.campaign_with(name, bytes("leader"), ttl, Some(WAIT), options)).ok()
+        caller.wait(owner.campaign(name, bytes("leader"), ttl, Some(WAIT), options)).ok()
     } else if caller.random.random_bool(0.2) {
-        caller.wait(owner.try_lock_with(name, ttl, options)).ok().flatten()
+        caller.wait(owner.try_lock(name, ttl, options)).ok().flatten()
     } else {
-        caller.wait(owner.lock_with(name, ttl, Some(WAIT), options)).ok()
+        caller.wait(owner.lock(name, ttl, Some(WAIT), options)).ok()
     }
 }

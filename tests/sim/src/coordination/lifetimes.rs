@@ -60,7 +60,8 @@ fn check_deletes(history: &History) -> Result<(), String> {
         let mut calls = history.writes.iter().filter(deletes);
         for pair in events.windows(2) {
             let (Some(id), None) = (pair[0].value, pair[1].value) else { continue };
-            let (write, received) = (&history.writes[id], pair[1].received);
+            let write = &history.writes[id];
+            let received = pair[1].received;
             if received < earliest_end(history, write) && calls.next().is_none() {
                 return Err(format!(
                     "vanished early, before {received:?}: {}",
@@ -134,8 +135,8 @@ mod tests {
     #[test]
     fn rejects_calls_that_find_an_early_end() {
         let mut history = put(TTL);
-        (history.writes[0].missed, history.grants[0].refused) =
-            (Some(second(21)), Some(second(21)));
+        history.writes[0].missed = Some(second(21));
+        history.grants[0].refused = Some(second(21));
         assert_eq!(check(&history), Ok(()));
         history.grants[0].refused = Some(second(19));
         assert_rejected(check(&history), "refused while");

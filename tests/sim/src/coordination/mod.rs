@@ -95,7 +95,8 @@ impl Coordination {
         });
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
         let mut spawn = |workload: Workload| {
-            let (shared, random) = (shared.clone(), SmallRng::from_rng(&mut random));
+            let shared = shared.clone();
+            let random = SmallRng::from_rng(&mut random);
             thread::spawn(move || workload(&shared, random))
         };
         let watchers = vec![watchers::start_reference(&shared), spawn(watchers::resuming)];
@@ -155,7 +156,11 @@ impl Coordination {
 /// Counts that must be nonzero in every seed, so that no check passes on an empty history.
 fn successes(history: &History) -> [(&'static str, usize); 6] {
     let committed = |filter: fn(&Write) -> bool| {
-        history.writes.iter().filter(|it| it.outcome == Outcome::Committed && filter(it)).count()
+        history
+            .writes
+            .iter()
+            .filter(|write| write.outcome == Outcome::Committed && filter(write))
+            .count()
     };
     [
         ("TTL puts", committed(|write| matches!(write.lifetime, Lifetime::Ttl { .. }))),

@@ -118,7 +118,8 @@ impl Watcher {
             assert!(record.initial && record.synced.is_none(), "watch: an extra synced marker");
             record.synced = Some((record.events.len(), received));
         } else {
-            let (key, value) = (text(&event.key), event.value.as_ref().map(decode));
+            let key = text(&event.key);
+            let value = event.value.as_ref().map(decode);
             record.events.push(Event { key, value, revision: event.revision, received });
         }
         Some(event)

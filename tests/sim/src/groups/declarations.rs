@@ -6,7 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use cluster::{Call, Number, Operation};
-use kvcore::api::{CallOptions, Change, Changed, Client, Error, Kind, Result, Watch, WatchOptions};
+use kvcore::api::{
+    CallOptions, Change, Changed, Client, Error, Expiry, Kind, Result, Watch, WatchOptions,
+};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -82,11 +84,11 @@ impl Declarations {
             }
             prefix.history().check()?;
         }
-        let lost = self.watchers.iter().filter(|it| it.seen.lost).count();
+        let lost = self.watchers.iter().filter(|watcher| watcher.seen.lost).count();
         let counts = [
             ("rules declared under load", rules.len()),
             ("rules declared at the end", self.prefixes.len() - rules.len()),
-            ("accesses", self.prefixes.iter().map(|it| it.history().accesses.len()).sum()),
+            ("accesses", self.prefixes.iter().map(|prefix| prefix.history().accesses.len()).sum()),
             ("watches with lost history", lost),
             ("complete watches", self.watchers.len() - lost),
         ];
@@ -173,7 +175,8 @@ impl Prefix {
         let begin = |(key, put): (Key, bool)| {
             let id =
                 self.begin(&key, |id| if put { Call::Put(0, id) } else { Call::Delete(0, None) });
-            let (key, value) = (bytes(key), bytes(id.to_string()));
+            let key = bytes(key);
+            let value = bytes(id.to_string());
             (id, if put { Change::Put { key, value } } else { Change::Delete { key } })
         };
         let (ids, changes): (Vec<_>, Vec<_>) = writes.map(begin).unzip();
@@ -196,7 +199,7 @@ impl Prefix {
         for key in [format!("{group}a"), format!("{group}b")] {
             let from = found.get(key.as_bytes()).map_or(0, number);
             let id = self.begin(&key, |to| Call::Swap { key: 0, from, to, done: None });
-            transaction.put(bytes(key), bytes(id.to_string()))?;
+            transaction.put(bytes(key), bytes(id.to_string()), Expiry::Never)?;
             ids.push(id);
         }
         let committed = transaction.finish(true).wait();
@@ -234,16 +237,22 @@ impl Prefix {
     }
 
     fn get_all(&self, client: &Client) -> Result<()> {
-        let (keys, invoked) = (self.keys(), machine::elapsed());
+        let keys = self.keys();
+        let invoked = machine::elapsed();
         let entries = client.get_many(keys.iter().map(bytes).collect(), options()).wait()?;
         for (key, entry) in keys.iter().zip(entries) {
-            self.record_read(key, invoked, entry?.map(|it| (number(&it.value), it.revision)));
+            self.record_read(
+                key,
+                invoked,
+                entry?.map(|entry| (number(&entry.value), entry.revision)),
+            );
         }
         Ok(())
     }
 
     fn scan(&self, client: &Client, prefix: &str) -> Result<()> {
-        let (invoked, mut found) = (machine::elapsed(), BTreeMap::new());
+        let invoked = machine::elapsed();
+        let mut found = BTreeMap::new();
         for pair in scan_all(client, prefix_scan(prefix))? {
             let earlier = found.insert(text(&pair.key), (number(&pair.value), pair.revision));
             assert!(earlier.is_none(), "a scan returned {:?} twice", pair.key);
@@ -256,7 +265,8 @@ impl Prefix {
 
     fn record_read(&self, key: &Key, invoked: Duration, found: Option<(Number, u64)>) {
         let (value, revision) = found.unzip();
-        let (call, returned) = (Call::Get(0, value.unwrap_or(0)), Some(machine::elapsed()));
+        let call = Call::Get(0, value.unwrap_or(0));
+        let returned = Some(machine::elapsed());
         self.history().add(key, revision, |_| Operation { call, invoked, returned });
     }
 }

@@ -46,11 +46,13 @@ impl Record {
     fn anomaly(&self, Stored { effects, dead, marker }: Stored) -> Option<&'static str> {
         for (at, claim) in self.claims.iter().enumerate() {
             let earlier = &self.claims[..at];
-            if !claim.held.is_empty() && earlier.iter().any(|it| it.held.end > claim.held.start) {
+            if !claim.held.is_empty()
+                && earlier.iter().any(|other| other.held.end > claim.held.start)
+            {
                 return Some("two claims overlap");
             }
             if claim.attempts > MAX_ATTEMPTS
-                || earlier.iter().any(|it| it.attempts == claim.attempts)
+                || earlier.iter().any(|other| other.attempts == claim.attempts)
             {
                 return Some("attempts are miscounted");
             }
@@ -58,8 +60,10 @@ impl Record {
                 return Some("it was claimed during its delay");
             }
         }
-        let acks = |outcome| self.claims.iter().filter(|it| it.acknowledged == outcome).count();
-        let (certain, ends) = (acks(Outcome::Committed), effects + dead);
+        let acks =
+            |outcome| self.claims.iter().filter(|claim| claim.acknowledged == outcome).count();
+        let certain = acks(Outcome::Committed);
+        let ends = effects + dead;
         let existed = self.enqueued == Outcome::Committed || marker || !self.claims.is_empty();
         let anomalies = [
             (ends > 1, "it ended twice"),
@@ -88,7 +92,8 @@ mod tests {
                     let start = Duration::from_secs(2) * attempts;
                     Claim { attempts, held: start..start + Duration::from_secs(1), acknowledged }
                 });
-            let (enqueued, ready) = (Outcome::Committed, Duration::ZERO);
+            let enqueued = Outcome::Committed;
+            let ready = Duration::ZERO;
             let mut job = Record { enqueued, has_marker: false, ready, claims: claims.into() };
             let mut stored = Stored { effects: 1, ..Stored::default() };
             change(&mut job, &mut stored);

@@ -52,7 +52,8 @@ impl Groups {
         seed: u64,
         scaling: Scaling,
     ) -> Result<Groups, String> {
-        let (stopped, endpoints) = (Arc::<AtomicBool>::default(), endpoints.join(","));
+        let stopped = Arc::<AtomicBool>::default();
+        let endpoints = endpoints.join(",");
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(24));
         let mut tasks = || Tasks {
             client: connect(&endpoints),
@@ -60,12 +61,14 @@ impl Groups {
             random: SmallRng::from_rng(&mut random),
             stopped: stopped.clone(),
         };
-        let (queue, queue_tasks) = (Queue::new(seed), tasks());
+        let queue = Queue::new(seed);
+        let queue_tasks = tasks();
         let declarations = if scaling.keeps_plain {
             wait(FINISH_TIMEOUT, || queue.declare(&queue_tasks.client))?;
             None
         } else {
-            let (tasks, declarations) = (tasks(), Declarations::new(connect(&endpoints)));
+            let tasks = tasks();
+            let declarations = Declarations::new(connect(&endpoints));
             Some(thread::spawn(move || declarations.run(tasks)))
         };
         Ok(Groups { stopped, declarations, queue: thread::spawn(move || queue.run(queue_tasks)) })
@@ -108,7 +111,7 @@ impl Tasks {
     /// therefore record each write before it begins, and hold no mutex while it blocks.
     fn spawn(&mut self, task: impl FnOnce(&Client, &mut SmallRng) + Send + 'static) {
         let mut random = SmallRng::from_rng(&mut self.random);
-        let up = Vec::from_iter(self.nodes.iter().filter(|it| it.node().is_some()).cloned());
+        let up = Vec::from_iter(self.nodes.iter().filter(|slot| slot.node().is_some()).cloned());
         match up.choose(&mut random).cloned().filter(|_| random.random()) {
             Some(handle) => machine::spawn_on(handle.host, move || {
                 if let Some(client) = handle.node().and_then(|node| node.client().ok()) {

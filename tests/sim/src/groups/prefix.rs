@@ -67,14 +67,16 @@ impl History {
     /// Checks that each key is linearizable, and that its revisions grow.
     pub fn check(&self) -> Result<(), String> {
         for key in &self.keys {
-            let accesses = self.accesses.values().filter(|it| it.key == *key);
-            cluster::check(&Vec::from_iter(accesses.map(|it| it.operation)))
+            let accesses = self.accesses.values().filter(|access| access.key == *key);
+            cluster::check(&Vec::from_iter(accesses.map(|access| access.operation)))
                 .map_err(|reason| format!("`{key}`: {reason}"))?;
         }
-        for later in self.accesses.values().filter(|it| it.revision.is_some()) {
-            let mut earlier = self.accesses.values().filter(|it| it.precedes(later));
+        for later in self.accesses.values().filter(|access| access.revision.is_some()) {
+            let mut earlier = self.accesses.values().filter(|access| access.precedes(later));
             let least = |revision| revision + u64::from(later.written().is_some());
-            if let Some(earlier) = earlier.find(|it| it.revision.map(least) > later.revision) {
+            if let Some(earlier) =
+                earlier.find(|access| access.revision.map(least) > later.revision)
+            {
                 return Err(format!("the revision did not grow from {earlier:?} to {later:?}"));
             }
         }
@@ -84,14 +86,14 @@ impl History {
     /// Checks that a watch delivered each key's writes in order, once and without gaps.
     pub fn check_watch(&self, watch: &WatchHistory) -> Result<(), String> {
         for (at, event @ (key, value, revision)) in watch.events.iter().enumerate() {
-            let mut before = watch.events[..at].iter().filter(|it| it.0 == *key);
-            if before.any(|it| it.2 >= *revision || value.is_some() && it.1 == *value) {
+            let mut before = watch.events[..at].iter().filter(|event| event.0 == *key);
+            if before.any(|event| event.2 >= *revision || value.is_some() && event.1 == *value) {
                 return Err(format!("{event:?} is repeated or out of order in {watch:?}"));
             }
             let Some(value) = value else { continue };
-            let write = self.accesses.get(value).filter(|it| it.key == *key);
+            let write = self.accesses.get(value).filter(|access| access.key == *key);
             let write = write.ok_or_else(|| format!("{event:?} was never written"))?;
-            if let Some(skipped) = self.missing(watch, at).find(|it| it.precedes(write)) {
+            if let Some(skipped) = self.missing(watch, at).find(|access| access.precedes(write)) {
                 return Err(format!("a watch skipped {skipped:?}: {watch:?}"));
             }
         }
@@ -100,11 +102,11 @@ impl History {
 
     /// The acknowledged writes since a watch was opened that are not among its first `events` events.
     pub fn missing(&self, watch: &WatchHistory, events: usize) -> impl Iterator<Item = &Access> {
-        self.accesses.values().filter(move |it| {
-            it.written().is_some()
-                && it.operation.returned.is_some()
-                && it.operation.invoked > watch.opened
-                && watch.events[..events].iter().all(|event| event.1 != it.written())
+        self.accesses.values().filter(move |access| {
+            access.written().is_some()
+                && access.operation.returned.is_some()
+                && access.operation.invoked > watch.opened
+                && watch.events[..events].iter().all(|event| event.1 != access.written())
         })
     }
 }
@@ -128,7 +130,8 @@ mod tests {
 
     #[test]
     fn rejects_lost_and_repeated_writes_and_reused_revisions() {
-        let (put, delete) = ((Call::Put(0, 1), Some(5)), (Call::Delete(0, Some(true)), None));
+        let put = (Call::Put(0, 1), Some(5));
+        let delete = (Call::Delete(0, Some(true)), None);
         let then = |call, revision| sequential(&[put, delete, (call, Some(revision))]).check();
         assert_eq!(then(Call::Put(0, 3), 7), Ok(()));
         assert_rejected(then(Call::Put(0, 3), 5), "did not grow");

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use kvcore::api::{
-    Bytes, ClaimOptions, Client, Error, Job, JobOutcome, Result, Transaction, TtlOptions,
+    Bytes, ClaimOptions, Client, Error, Expiry, Job, JobOutcome, Result, Transaction, TtlOptions,
     WorkerOptions,
 };
 use rand::RngExt;
@@ -33,7 +33,7 @@ impl Queue {
     pub fn new(seed: u64) -> Queue {
         let mut names = (seed..).map(|nth| format!("jobs{nth}"));
         let name =
-            names.find(|it| partition(format!("_queues/{it}").as_bytes()) != PLAIN_PARTITION);
+            names.find(|name| partition(format!("_queues/{name}").as_bytes()) != PLAIN_PARTITION);
         Queue { name: name.unwrap(), jobs: Arc::default() }
     }
 
@@ -64,16 +64,18 @@ impl Queue {
     }
 
     fn produce(&self, client: &Client, delay: Duration, has_marker: bool) -> Result<()> {
-        let (index, ready) = (self.jobs().len(), earliest_expiry(machine::elapsed(), delay));
+        let index = self.jobs().len();
+        let ready = earliest_expiry(machine::elapsed(), delay);
         self.jobs().push(Record {
             enqueued: Outcome::Unknown,
             has_marker,
             ready,
             claims: Vec::new(),
         });
-        let (name, value) = (bytes(&self.name), bytes(index.to_string()));
+        let name = bytes(&self.name);
+        let value = bytes(index.to_string());
         let with_marker = |transaction: &Transaction| {
-            transaction.put(marker_key(index), bytes("1"))?;
+            transaction.put(marker_key(index), bytes("1"), Expiry::Never)?;
             transaction.enqueue(name.clone(), value.clone(), delay)
         };
         let result = match has_marker {
@@ -112,8 +114,11 @@ impl Queue {
     /// Runs a worker for a few jobs. It releases any others that it has claimed.
     fn work(&self, client: &Client, random: &mut SmallRng) -> Result<()> {
         let mut options = WorkerOptions::default();
-        (options.concurrency, options.ttl, options.max_attempts) = (3, TTL, MAX_ATTEMPTS);
-        (options.backoff, options.max_backoff) = (delay(random), LONGEST_DELAY);
+        options.concurrency = 3;
+        options.ttl = TTL;
+        options.max_attempts = MAX_ATTEMPTS;
+        options.backoff = delay(random);
+        options.max_backoff = LONGEST_DELAY;
         options.caller_logs_errors = true;
         let worker = client.worker(&[bytes(&self.name)], options)?;
         for _ in 0..2 {
@@ -131,13 +136,17 @@ impl Queue {
 
     fn claim(&self, client: &Client, wait: Duration, manual: bool) -> Result<Option<Held<'_>>> {
         let mut options = ClaimOptions::default();
-        (options.wait, options.ttl) = (Some(wait), TTL);
-        (options.max_attempts, options.manual_renewal) = (MAX_ATTEMPTS, manual);
+        options.wait = Some(wait);
+        options.ttl = TTL;
+        options.max_attempts = MAX_ATTEMPTS;
+        options.manual_renewal = manual;
+        options.backoff = Duration::ZERO;
         Ok(client.claim(bytes(&self.name), options).wait()?.map(|job| self.hold(job)))
     }
 
     fn hold(&self, job: Job) -> Held<'_> {
-        let (index, now) = (number(job.value()) as usize, machine::elapsed());
+        let index = number(job.value()) as usize;
+        let now = machine::elapsed();
         let claims = &mut self.jobs()[index].claims;
         claims.push(Claim {
             attempts: job.attempts(),

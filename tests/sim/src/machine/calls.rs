@@ -282,14 +282,16 @@ fn futex(address: usize, operation: c_int, value: u32, time: *const timespec) ->
 
 /// Blocks the OS thread on a real futex if `word` is 0.
 pub(super) fn futex_wait(word: &AtomicU32) {
-    let (wait, address) = (libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG, word.as_ptr() as c_long);
+    let wait = libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG;
+    let address = word.as_ptr() as c_long;
     // SAFETY: the futex word is never freed.
     unsafe { real_syscall()(libc::SYS_futex, address, wait.into(), 0, 0, 0, 0) };
 }
 
 /// Wakes the OS thread that is blocked on `word`.
 pub(super) fn futex_wake(word: &AtomicU32) {
-    let (wake, address) = (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG, word.as_ptr() as c_long);
+    let wake = libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG;
+    let address = word.as_ptr() as c_long;
     // SAFETY: the futex word is never freed.
     unsafe { real_syscall()(libc::SYS_futex, address, wake.into(), 1, 0, 0, 0) };
 }
@@ -400,13 +402,21 @@ pub fn disable_aslr() {
 }
 
 /// Re-executes this program, unless already done, with the injected bug, one malloc arena regardless of the CPU count,
-/// and no address randomization, because lock contention may depend on addresses.
-pub fn reexec_deterministically(injected: Option<&str>) {
+/// and no address randomization, because lock contention may depend on addresses. The variables of the `store` replace
+/// the user's own for S3 and for certificates.
+pub fn reexec_deterministically(injected: Option<&str>, store: &[(&str, String)]) {
     let bug = injected.unwrap_or_default();
     let vars = [("DISTKV_SIM", "begun"), ("MALLOC_ARENA_MAX", "1"), ("DISTKV_PLANTED", bug)];
+    let store = store.iter().map(|(name, value)| (*name, value.as_str()));
+    let vars = Vec::from_iter(vars.into_iter().chain(store));
     if vars.iter().any(|(name, value)| std::env::var(name).as_deref() != Ok(*value)) {
         disable_aslr();
         let mut command = Command::new("/proc/self/exe");
+        for (name, _) in std::env::vars_os() {
+            if ["AWS_", "SSL_CERT_"].iter().any(|start| name.to_string_lossy().starts_with(start)) {
+                command.env_remove(name);
+            }
+        }
         let reason = command.args(std::env::args_os().skip(1)).envs(vars).exec();
         panic!("cannot re-execute the simulator: {reason}");
     }

@@ -267,7 +267,8 @@ impl Disk {
     /// Supports only renames within one directory, which is all that the nodes need.
     pub(super) fn rename(&mut self, from: &str, to: &str) -> SysResult<()> {
         self.find(from)?;
-        let ((dir, old), (other, new)) = (self.split_path(from)?, self.split_path(to)?);
+        let (dir, old) = self.split_path(from)?;
+        let (other, new) = self.split_path(to)?;
         assert_eq!(dir, other, "renames across directories are unsupported");
         self.change(dir, Change::Rename(old.to_owned(), new.to_owned()))
     }
@@ -291,7 +292,8 @@ impl Disk {
         let mut done = 0;
         while done < length {
             let position = at + done as u64;
-            let (number, inside) = (position / PAGE as u64, (position % PAGE as u64) as usize);
+            let number = position / PAGE as u64;
+            let inside = (position % PAGE as u64) as usize;
             let part = (PAGE - inside).min(length - done);
             match file.pages.get(&number) {
                 Some(page) => {
@@ -321,7 +323,8 @@ impl Disk {
         let mut done = 0;
         while done < bytes.len() {
             let position = at + done as u64;
-            let (number, inside) = (position / PAGE as u64, (position % PAGE as u64) as usize);
+            let number = position / PAGE as u64;
+            let inside = (position % PAGE as u64) as usize;
             let part = (PAGE - inside).min(bytes.len() - done);
             let new = &bytes[done..done + part];
             // Files are zero-filled for speed. Those pages need no memory here.
@@ -415,6 +418,7 @@ impl Disk {
     }
 
     pub(super) fn heal(&mut self) {
-        (self.capacity, self.faults) = (UNLIMITED, Faults::default());
+        self.capacity = UNLIMITED;
+        self.faults = Faults::default();
     }
 }

@@ -6,7 +6,7 @@
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use libc::{EAGAIN, EBADF, EIO, ENOENT, EWOULDBLOCK, mode_t, off64_t, size_t, ssize_t};
+use libc::{EAGAIN, EBADF, EIO, ENOENT, EWOULDBLOCK, mode_t, off64_t, size_t, ssize_t, timespec};
 use rand::RngExt;
 
 use super::calls::{current_thread, fail, in_simulation, real};
@@ -18,6 +18,8 @@ const ROOT: &str = "/sim/";
 const BOOT_ID: &CStr = c"/proc/sys/kernel/random/boot_id";
 /// Simulated hosts lack the paths that end like this. The real files would make a run depend on the machine.
 const MISSING: [&[u8]; 3] = [b"/proc/self/timens_offsets", b"/proc/uptime", b"/schedstat"];
+/// They also lack the directories with CA certificates, which each client of an object store would read.
+const CERTIFICATES: [&str; 4] = ["/etc/ssl/", "/etc/pki/", "/etc/security/", "/opt/etc/ssl/"];
 
 /// A bitmap of the simulated descriptors, so that real ones need no lookup.
 static SIMULATED_FDS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
@@ -77,6 +79,10 @@ pub(super) unsafe fn path(
     if let Some(relative) = path.strip_prefix(ROOT) {
         let (host, relative) = relative.split_once('/').unwrap_or((relative, ""));
         return Some((host.parse().ok()?, Err(relative.to_owned())));
+    }
+    if CERTIFICATES.iter().any(|dir| path.starts_with(dir)) {
+        // On the scenario's own disk, which is empty and has no faults.
+        return Some((0, Err(path.trim_start_matches('/').to_owned())));
     }
     if path.starts_with('/') || !is_simulated(dir) {
         return None;
@@ -421,6 +427,17 @@ unsafe extern "C" fn fchmod(descriptor: c_int, mode: mode_t) -> c_int {
     match is_simulated(descriptor) {
         true => 0,
         false => unsafe { real!("fchmod": fn(c_int, mode_t) -> c_int)(descriptor, mode) },
+    }
+}
+
+/// They have no times either.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn futimens(descriptor: c_int, times: *const timespec) -> c_int {
+    match is_simulated(descriptor) {
+        true => 0,
+        false => unsafe {
+            real!("futimens": fn(c_int, *const timespec) -> c_int)(descriptor, times)
+        },
     }
 }
 

@@ -46,7 +46,8 @@ impl Host {
     }
 
     fn boot(&mut self, random: &mut SmallRng) {
-        (self.uptime, self.boot_id) = (random.random_range(UPTIME), random.random());
+        self.uptime = random.random_range(UPTIME);
+        self.boot_id = random.random();
     }
 
     /// The contents of its `/proc/sys/kernel/random/boot_id`.
@@ -197,7 +198,8 @@ pub fn heal() {
             disk.heal();
         }
         for host in &mut machine.hosts {
-            (host.paused, host.clock_error) = (false, 0);
+            host.paused = false;
+            host.clock_error = 0;
         }
     });
 }

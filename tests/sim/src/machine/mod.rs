@@ -46,7 +46,8 @@ pub use host::{
     pause, restore_disk, resume, run_on, set_faults, set_free_space, set_wall_clock, spawn_on,
     wipe,
 };
-pub use network::Link;
+pub use network::{Link, host_at};
+pub use sockets::block_on_socket;
 
 /// Nanoseconds since the simulation started.
 type Time = u64;
@@ -147,7 +148,8 @@ impl Machine {
 
     /// A random duration in `range`.
     fn draw(&mut self, range: &std::ops::Range<Duration>) -> Time {
-        let (from, to) = (range.start.as_nanos() as Time, range.end.as_nanos() as Time);
+        let from = range.start.as_nanos() as Time;
+        let to = range.end.as_nanos() as Time;
         self.random.random_range(from..to.max(from + 1))
     }
 }

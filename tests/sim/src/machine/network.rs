@@ -144,7 +144,8 @@ fn address(host: HostId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, host as u8 + 1)
 }
 
-fn host_at(address: Ipv4Addr) -> HostId {
+/// The host that has an address.
+pub fn host_at(address: Ipv4Addr) -> HostId {
     usize::from(address.octets()[3]) - 1
 }
 
@@ -158,8 +159,9 @@ impl Machine {
     fn delay(&mut self, from: HostId, to: HostId) -> Time {
         let delay = self.network.link(from, to).delay;
         let added = self.network.added.as_ref();
-        let added =
-            added.filter(|it| (it.from, it.to) == (from, to) && it.during.contains(&self.now));
+        let added = added.filter(|delay| {
+            (delay.from, delay.to) == (from, to) && delay.during.contains(&self.now)
+        });
         added.map_or(0, |added| added.delay) + self.draw(&delay)
     }
 
@@ -192,7 +194,8 @@ impl Machine {
         let from = self.resources.get(socket).map_or(0, |resource| resource.host);
         let local = self.ephemeral_address(from);
         if let Some(socket) = self.resources.socket(socket) {
-            (socket.local, socket.remote) = (socket.local.or(Some(local)), Some(to));
+            socket.local = socket.local.or(Some(local));
+            socket.remote = Some(to);
         }
         let at = self.now + self.delay(from, host_at(to.ip().to_owned()));
         self.schedule(at, Timer::Dial { socket, tries: 0 });
@@ -229,7 +232,8 @@ impl Machine {
                 for (from, to, sender, target) in
                     [(from, host, socket, accepted), (host, from, accepted, socket)]
                 {
-                    let (packets, retry_after) = (VecDeque::new(), RETRANSMIT_TIMEOUT[0]);
+                    let packets = VecDeque::new();
+                    let retry_after = RETRANSMIT_TIMEOUT[0];
                     let flow = Flow { from, to, sender, packets, bytes: 0, retry_after };
                     self.network.flows.insert(target, flow);
                 }
@@ -239,7 +243,8 @@ impl Machine {
                     backlog.push_back(accepted);
                 }
                 if let Some(socket) = self.resources.socket(socket) {
-                    (socket.peer, socket.open) = (Some(accepted), true);
+                    socket.peer = Some(accepted);
+                    socket.open = true;
                 }
                 self.notify(listener);
             }
@@ -282,7 +287,8 @@ impl Machine {
 
     fn enqueue(&mut self, to: u64, packet: Packet) {
         let Some(flow) = self.network.flows.get(&to) else { return };
-        let (from, host) = (flow.from, flow.to);
+        let from = flow.from;
+        let host = flow.to;
         let at = self.now + self.delay(from, host);
         let Some(flow) = self.network.flows.get_mut(&to) else { return };
         let at = at.max(flow.packets.back().map_or(0, |(at, _)| *at));
@@ -298,7 +304,10 @@ impl Machine {
     /// Delivers the packets that are due, or schedules a retransmission.
     pub(super) fn deliver(&mut self, to: u64) {
         let Some(flow) = self.network.flows.get(&to) else { return };
-        let (from, host, sender, retry_after) = (flow.from, flow.to, flow.sender, flow.retry_after);
+        let from = flow.from;
+        let host = flow.to;
+        let sender = flow.sender;
+        let retry_after = flow.retry_after;
         if self.drops_packet(from, host) {
             let at = self.now + retry_after;
             if let Some(flow) = self.network.flows.get_mut(&to) {
@@ -366,7 +375,8 @@ impl Machine {
     /// Sends EOF. Data in flight is still delivered.
     pub(super) fn shutdown(&mut self, id: u64) {
         let Some(socket) = self.resources.socket(id) else { return };
-        let (peer, backlog) = (socket.peer, socket.backlog.take());
+        let peer = socket.peer;
+        let backlog = socket.backlog.take();
         if let Some(peer) = peer {
             self.enqueue(peer, Packet::End);
         }

@@ -1,7 +1,9 @@
 //! Overrides libc's socket and polling functions. Uses `unsafe`.
 
 use std::ffi::{c_int, c_uint, c_ulong, c_void};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::AsRawFd;
 
 use libc::{
     EBADF, EINPROGRESS, ENOTCONN, epoll_event, iovec, size_t, sockaddr, sockaddr_in, socklen_t,
@@ -59,6 +61,33 @@ fn add(kind: Kind) -> c_int {
 
 fn to_byte_count(result: Result<usize, c_int>) -> ssize_t {
     result.map_or_else(|error| fail(error) as ssize_t, |bytes| bytes as ssize_t)
+}
+
+/// Repeats a call on a socket until it would not block. Simulated sockets never block by themselves.
+pub fn block_on_socket<S: AsRawFd, T>(
+    socket: &S,
+    mut call: impl FnMut(&S) -> io::Result<T>,
+) -> io::Result<T> {
+    let watched = resource_id(socket.as_raw_fd()).expect("the socket is simulated");
+    let poll = with(|machine| {
+        let host = thread_host(machine);
+        let poll = machine.resources.add(host, Kind::Poll(Poll::default()));
+        machine.watch(poll, watched, Some(((libc::EPOLLIN | libc::EPOLLOUT) as u32, 0)));
+        poll
+    });
+    let result = loop {
+        match call(socket) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                threads::wait(WaitReason::Poll(poll), None);
+            }
+            result => break result,
+        }
+    };
+    with(|machine| {
+        machine.watch(poll, watched, None);
+        machine.resources.remove(poll);
+    });
+    result
 }
 
 #[unsafe(no_mangle)]

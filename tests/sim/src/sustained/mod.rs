@@ -95,12 +95,13 @@ impl Cluster {
             .scaling(CallOptions::default())
             .wait()
             .map_err(|error| error.to_string())?;
-        let held = status.partitions.iter().find(|it| self.heavy && it.nodes.contains(&node));
+        let held =
+            status.partitions.iter().find(|placed| self.heavy && placed.nodes.contains(&node));
         let fault_start = machine::elapsed();
         machine::set_faults(host, Faults { hung: true, ..Faults::default() });
         if let Some(held) = held {
-            let (key, value) =
-                (key_in(held.partition.into(), "large"), Bytes::from(vec![1; 1 << 20]));
+            let key = key_in(held.partition.into(), "large");
+            let value = Bytes::from(vec![1; 1 << 20]);
             for _ in (0..70).take_while(|_| machine::elapsed() < fault_start + LIMIT / 2) {
                 drop(self.client.put(key.clone(), value.clone(), with_timeout(PROBE)).wait());
             }
@@ -122,11 +123,12 @@ impl Cluster {
     }
 
     fn zone_loss(&mut self, slot: usize) -> Result<(), String> {
-        // New nodes stay a minority of each group at first. That delays the spread over zones, and `health` warns.
+        // New nodes stay a minority of each group at first. That delays the spread over zones, and `health` says so.
         wait(RECOVERY_TIMEOUT, || {
             let report = self.client.health_report(CallOptions::default()).wait();
-            let warnings = report.map_err(|error| error.to_string())?.warnings;
-            warnings.into_iter().find(|it| it.starts_with("the loss of zone")).map_or(Ok(()), Err)
+            let report = report.map_err(|error| error.to_string())?;
+            let mut findings = report.problems.into_iter().chain(report.warnings);
+            findings.find(|finding| finding.starts_with("the loss of zone")).map_or(Ok(()), Err)
         })?;
         let same = |other: &usize| self.slots[*other].zone == self.slots[slot].zone;
         self.failed = (0..self.slots.len()).filter(same).collect();
@@ -160,7 +162,8 @@ impl Cluster {
         let clients = clients.ok_or("another node has stopped")?;
         let mut unchanged = Rescale::default();
         unchanged.replication_factor = Some(3);
-        let (change, mut writes) = (clients[0].rescale(unchanged, options()), Vec::new());
+        let change = clients[0].rescale(unchanged, options());
+        let mut writes = Vec::new();
         for target in 0..PARTITIONS.into() {
             let key = key_in(target, "probe");
             for (nth, client) in [&self.client].into_iter().chain(&clients).enumerate() {

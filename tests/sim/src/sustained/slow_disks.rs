@@ -22,9 +22,9 @@ impl Cluster {
             let faults = Faults { sync: sync..sync * 5 / 4, ..Faults::default() };
             machine::set_faults(slot.host(), faults);
         }
-        let (limit, failed) = (LIMIT + SYNCS * sync, |when| {
-            move |error| format!("syncs of {sync:.1?} on all disks, {when}: {error}")
-        });
+        let limit = LIMIT + SYNCS * sync;
+        let failed =
+            |when| move |error| format!("syncs of {sync:.1?} on all disks, {when}: {error}");
         // A transfer may have begun before any sync was slow.
         self.write_all(limit).map_err(failed("the first writes"))?;
         wait(limit, || self.read_all().map_err(failed("the first reads")))?;
@@ -53,7 +53,8 @@ impl Cluster {
     }
 
     fn read_during_writes(&self, span: Duration, timeout: Duration) -> Result<(), Error> {
-        let (end, mut writes) = (machine::elapsed() + span, Vec::new());
+        let end = machine::elapsed() + span;
+        let mut writes = Vec::new();
         while machine::elapsed() < end {
             writes.extend(self.start_writes(timeout));
             self.read_all()?;

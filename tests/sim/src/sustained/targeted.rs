@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{Error, Expiry, PartitionId};
+use kvcore::api::{Error, Expiry, PartitionId, PutOptions};
 
 use super::{Cluster, LIMIT};
 use crate::clients::with_timeout;
@@ -36,7 +36,8 @@ impl Cluster {
                 .is_some_and(|node| node.status().wait().is_ok_and(|status| status.joint > 0))
         };
         // Moving a leader's own replica needs no joint consensus, so in some seeds there is none.
-        let (deadline, mut leader) = (machine::elapsed() + LIMIT, None);
+        let deadline = machine::elapsed() + LIMIT;
+        let mut leader = None;
         while leader.is_none() && machine::elapsed() < deadline {
             leader = self.slots.iter().position(is_joint);
             // This also lets the entry reach the followers.
@@ -53,8 +54,13 @@ impl Cluster {
     /// Sets every node's wall clock past a key's TTL. The key must stay.
     pub(super) fn advance_wall_clocks(&self) -> Result<(), String> {
         let failed = |error: Error| format!("a wall clock jump: {error}");
-        let (key, expiry) = (key_in(1, "expiring"), Expiry::After(TTL));
-        let put = self.client.put_with(key.clone(), "1".into(), expiry, None, with_timeout(LIMIT));
+        let key = key_in(1, "expiring");
+        let expiry = Expiry::After(TTL);
+        let put = self.client.put(
+            key.clone(),
+            "1".into(),
+            PutOptions { call: with_timeout(LIMIT), expiry, ..PutOptions::default() },
+        );
         put.wait().map_err(failed)?;
         let offset = |seconds| {
             self.slots.iter().for_each(|slot| machine::set_wall_clock(slot.host(), seconds));
@@ -77,7 +83,7 @@ impl Cluster {
         let retried = self.client.increment(key.clone(), 1, with_timeout(RECOVERY_TIMEOUT));
         embedded.split(PartitionId(0), with_timeout(LIMIT)).wait().map_err(failed)?;
         wait(RECOVERY_TIMEOUT, || {
-            match scaling()?.partitions.iter().any(|it| it.partition == 0) {
+            match scaling()?.partitions.iter().any(|placed| placed.partition == 0) {
                 true => Err("the partition does not split".into()),
                 false => Ok(()),
             }

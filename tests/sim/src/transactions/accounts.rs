@@ -115,7 +115,8 @@ fn check_versions(history: &[Record], last: &Values, key: &str) -> Result<(), St
             return Err(format!("stale read of `{key}`: {reader:?} after {writer:?}"));
         }
     }
-    let (acknowledged, unknown) = (versions.len(), writers(Outcome::Unknown).count());
+    let acknowledged = versions.len();
+    let unknown = writers(Outcome::Unknown).count();
     match version(last, key) as usize {
         applied if (acknowledged..=acknowledged + unknown).contains(&applied) => Ok(()),
         applied => Err(format!(

@@ -52,7 +52,8 @@ impl Bank {
         pairs: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
         invoked: Duration,
     ) -> Result<(), String> {
-        let (reads, outcome) = (Bank::balances(pairs)?, Outcome::Committed);
+        let reads = Bank::balances(pairs)?;
+        let outcome = Outcome::Committed;
         self.0[BANK].history().push(Record { invoked, reads, outcome, ..begin(Method::Backup) });
         Ok(())
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use cluster::is_expected;
 use kvcore::api::{
-    Bytes, CallOptions, Change, Check, Client, Consistency, Kind, Op, Prefer, Result, Revision,
-    ScanOptions, Transaction,
+    Bytes, CallOptions, Change, Check, Client, Consistency, Expiry, Kind, Op, Prefer, Result,
+    Revision, ScanOptions, Transaction,
 };
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -155,7 +155,7 @@ impl Caller<'_> {
             let key = change.key().clone();
             let written = match change {
                 Change::Put { key, value } => {
-                    transaction.put(key, value.clone()).map(|()| Some(value))
+                    transaction.put(key, value.clone(), Expiry::Never).map(|()| Some(value))
                 }
                 Change::Delete { key } => transaction.delete(key).map(|()| None),
             }?;
@@ -322,7 +322,9 @@ impl Caller<'_> {
 
 /// The record of an operation that begins now.
 pub fn begin(method: Method) -> Record {
-    let (now, reads, writes) = (machine::elapsed(), Values::new(), Values::new());
+    let now = machine::elapsed();
+    let reads = Values::new();
+    let writes = Values::new();
     Record { method, invoked: now, returned: now, outcome: Outcome::Unknown, reads, writes }
 }
 

@@ -20,7 +20,7 @@ pub enum Method {
     /// A plain put or delete.
     Write,
     Increment,
-    /// A plain read of one key. `get_many` and scans are not atomic, and give one record per key.
+    /// A plain read of one key. `get_many` and scans give one record per key.
     Read,
     /// The contents of a backup.
     Backup,

@@ -48,7 +48,8 @@ pub fn writable(client: &Client, mut keys: Vec<Key>, deadline: Duration) -> Resu
         }
         let entries = client.get_many(keys.iter().map(bytes).collect(), options(None)).wait();
         let entries = entries.map_err(|error| format!("a read after healing: {error}"))?;
-        let (mut puts, mut deletes) = (Vec::new(), Vec::new());
+        let mut puts = Vec::new();
+        let mut deletes = Vec::new();
         for (key, entry) in std::mem::take(&mut keys).into_iter().zip(entries) {
             match entry.map_err(|error| failed(&key, error))? {
                 Some(entry) => {

@@ -132,7 +132,8 @@ impl Transactions {
         for _ in 0..CLIENTS {
             self.endpoints.rotate_left(1);
             let endpoints = self.endpoints.join(",");
-            let (runs, stopped) = (self.runs.clone(), self.stopped.clone());
+            let runs = self.runs.clone();
+            let stopped = self.stopped.clone();
             let mut random = SmallRng::from_rng(&mut self.random);
             self.threads.push(thread::spawn(move || {
                 let client = connect(&endpoints);
@@ -148,9 +149,10 @@ impl Transactions {
                 }
             }));
         }
-        let (endpoints, mut random) =
-            (self.endpoints.join(","), SmallRng::from_rng(&mut self.random));
-        let (stopped, torn_read) = (self.stopped.clone(), self.torn_read.clone());
+        let endpoints = self.endpoints.join(",");
+        let mut random = SmallRng::from_rng(&mut self.random);
+        let stopped = self.stopped.clone();
+        let torn_read = self.torn_read.clone();
         self.threads.push(thread::spawn(move || {
             let client = connect(&endpoints);
             while !stopped.load(Ordering::Relaxed) {

@@ -26,7 +26,8 @@ fn round(client: &Client, random: &mut SmallRng) -> Result<bool> {
         let delete = Change::Delete { key: keys[1 - to].clone() };
         client.commit(Vec::new(), vec![put, delete], CallOptions::default())
     };
-    let (transaction, mut found) = (client.begin_transaction(CallOptions::default())?, false);
+    let transaction = client.begin_transaction(CallOptions::default())?;
+    let mut found = false;
     for (number, key) in keys.iter().enumerate() {
         rename_to(1 - number).wait()?;
         found |= transaction.get(key.clone()).wait()?.is_some();

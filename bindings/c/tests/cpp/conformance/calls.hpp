@@ -699,7 +699,9 @@ private:
         with_.read("feature_level", options.feature_level);
         bool ephemeral = false;
         with_.read("ephemeral", ephemeral);
-        options.settings = {{"ephemeral", ephemeral ? "true" : "false"}};
+        bool in_memory = false;
+        with_.read("in_memory", in_memory);
+        options.settings = {{"ephemeral", ephemeral ? "true" : "false"}, {"in_memory", in_memory ? "true" : "false"}};
         with_.read("zone", options.zone);
         with_.read("weight", options.weight);
         with_.read("memory_limit", options.memory_limit);

@@ -180,8 +180,14 @@ private:
     }
     json retry()
     {
-        const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
-        handles_.get<distkv::job>(handle()).retry(delay).value();
+        std::optional<std::chrono::milliseconds> delay;
+        with_.read("delay_ms", delay);
+        const auto name = handle();
+        if (delay) {
+            handles_.get<distkv::job>(name).retry(*delay).value();
+        } else {
+            handles_.get<distkv::job>(name).retry().value();
+        }
         return nullptr;
     }
     json release_job()

@@ -23,12 +23,18 @@ extension Client {
     ///
     /// New revisions and fencing tokens are higher than `revisionFloor`, and always higher than the backup's.
     /// `timeout` applies to each request, not to the whole restore.
+    ///
+    /// `keepTokens` says whether to restore the backup's access tokens, including any that have been revoked since. A
+    /// backup that has tokens is refused while it is `nil`.
     @discardableResult
-    public func restore(_ path: String, revisionFloor: Int = 0, timeout: Duration? = nil) async throws -> BackupInfo {
+    public func restore(
+        _ path: String, revisionFloor: Int = 0, keepTokens: Bool? = nil, timeout: Duration? = nil
+    ) async throws -> BackupInfo {
         let timeoutMs = timeout?.milliseconds
         let info = try await call { cancel in
             try await self.handle.restore(
-                path: path, revisionFloor: Int64(revisionFloor), timeoutMs: timeoutMs, cancel: cancel)
+                path: path, revisionFloor: Int64(revisionFloor), keepTokens: keepTokens, timeoutMs: timeoutMs,
+                cancel: cancel)
         }
         return BackupInfo(info)
     }
@@ -37,18 +43,22 @@ extension Client {
 /// Restores a backup file into a data directory. A node started on it is the first of a new cluster, which others join.
 /// On failure or cancellation, what was written is removed.
 ///
-/// `partitions` and `replicationFactor` default to the backup's; there cannot be fewer partitions. New revisions and
+/// `partitions` and `replicationFactor` default to the backup's. New revisions and
 /// fencing tokens are higher than `revisionFloor`, and always higher than the backup's.
+///
+/// `keepTokens` says whether to restore the backup's access tokens, including any that have been revoked since. A
+/// backup that has tokens is refused while it is `nil`.
 @discardableResult
 public func restore(
-    _ path: String, dataDir: String, partitions: Int? = nil, replicationFactor: Int? = nil, revisionFloor: Int = 0
+    _ path: String, dataDir: String, partitions: Int? = nil, replicationFactor: Int? = nil, revisionFloor: Int = 0,
+    keepTokens: Bool? = nil
 ) async throws -> BackupInfo {
     let count: Int64? = partitions.map(Int64.init)
     let factor: Int64? = replicationFactor.map(Int64.init)
     let info = try await call { cancel in
         try await DistkvFFI.restoreDirectory(
             path: path, dataDir: dataDir, partitions: count, replicationFactor: factor,
-            revisionFloor: Int64(revisionFloor), cancel: cancel)
+            revisionFloor: Int64(revisionFloor), keepTokens: keepTokens, cancel: cancel)
     }
     return BackupInfo(info)
 }

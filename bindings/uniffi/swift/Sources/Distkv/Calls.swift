@@ -7,11 +7,10 @@ extension Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
-    /// The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-    /// set only if the key has no expiry yet, so later increments do not extend it.
+    /// By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet,
+    /// so later increments do not extend it.
     ///
-    /// `invalidArgument` if the value is not such an integer or the sum overflows; `unsupported` below feature
-    /// level 3.
+    /// `invalidArgument` if the value is not such an integer or the sum overflows.
     @discardableResult
     public func increment(_ key: some DataConvertible, by: Int = 1, timeout: Duration? = nil) async throws -> Int {
         let key = key.data
@@ -43,8 +42,9 @@ extension Client {
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with `invalidArgument` unless `allowAll` is set. That
-    /// includes held locks, with a warning.
+    /// It leaves the keys of locks, elections and queues, unless the prefix starts with `locks`, `elections` or
+    /// `queues`. An empty prefix deletes all other keys, and fails with `invalidArgument` unless `allowAll` is
+    /// set.
     @discardableResult
     public func deletePrefix(
         _ prefix: some DataConvertible,
@@ -60,8 +60,9 @@ extension Client {
         return Int(result)
     }
 
-    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-    /// atomic. The timeout applies to each page.
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+    /// those of queues unless the prefix starts with `queues`. It is not atomic. The timeout applies to each
+    /// page.
     ///
     /// An empty prefix fails with `invalidArgument` unless `allowAll` is set.
     @discardableResult
@@ -113,8 +114,7 @@ extension Client {
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
     /// succeeds. For administrators only.
     ///
-    /// `invalidArgument` if the prefix has keys, is reserved or overlaps another rule; `unsupported` below
-    /// feature level 9.
+    /// `invalidArgument` if the prefix has keys, is reserved or overlaps another rule.
     public func colocate(_ prefix: some DataConvertible, segments: Int = 1, timeout: Duration? = nil) async throws {
         let prefix = prefix.data
         try carry(prefix)
@@ -136,8 +136,7 @@ extension Client {
     /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
     /// created.
     ///
-    /// `invalidArgument` for a name that is empty, has a "/" or more than 200 bytes; `unsupported` below feature
-    /// level 9.
+    /// `invalidArgument` for a name that is empty, has a "/" or more than 200 bytes.
     @discardableResult
     public func enqueue(
         _ queue: some DataConvertible,
@@ -314,8 +313,6 @@ extension Client {
     }
 
     /// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
-    ///
-    /// `unsupported` if that node is too old to report them.
     public func ring() async throws -> Ring {
         let result = try await call {
             try await self.handle.ring(cancel: $0)
@@ -326,8 +323,7 @@ extension Client {
     /// Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes
     /// nothing. The first added node is called "new-1".
     ///
-    /// `notFound` for an unknown id; `invalidArgument` for a weight out of range, or if no node would remain;
-    /// `unsupported` if the responding node is too old.
+    /// `notFound` for an unknown id; `invalidArgument` for a weight out of range, or if no node would remain.
     public func plan(
         withNodes: [Newcomer] = [],
         withoutNodes: [String] = [],
@@ -372,7 +368,7 @@ extension Client {
     /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
     /// Does nothing if it is not leaving.
     ///
-    /// `notFound` if it has already left; `unsupported` below feature level 11.
+    /// `notFound` if it has already left.
     public func cancelLeave(_ node: String, timeout: Duration? = nil) async throws {
         let options = CallOptions(changing: timeout)
         try await call {
@@ -503,8 +499,6 @@ extension Client {
 
     /// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
     /// stage is "waiting", "copying" or "finishing".
-    ///
-    /// `unsupported` if the responding node is too old to split.
     public func scaling(timeout: Duration? = nil) async throws -> ScalingStatus {
         let options = CallOptions(changing: timeout)
         let result = try await call {
@@ -517,7 +511,7 @@ extension Client {
     /// MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
     /// `ring()` shows progress.
     ///
-    /// `invalidArgument` for a setting out of range; `unsupported` below feature level 6.
+    /// `invalidArgument` for a setting out of range.
     @discardableResult
     public func rescale(
         replicationFactor: Int? = nil,
@@ -538,8 +532,7 @@ extension Client {
     /// Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
     /// if the partition has split already. Partitions cannot be merged.
     ///
-    /// `notFound` if there is no such partition; `invalidArgument` if it cannot be split further; `unsupported`
-    /// below feature level 6.
+    /// `notFound` if there is no such partition; `invalidArgument` if it cannot be split further.
     public func split(partition: Int, timeout: Duration? = nil) async throws {
         let options = CallOptions(changing: timeout)
         try await call {
@@ -577,8 +570,8 @@ extension Client {
     /// letters, digits and "-_.@:".
     ///
     /// All changes to users, roles and tokens fail with `permissionDenied` unless the caller is an administrator,
-    /// with `invalidArgument` for a malformed or built-in name, with `tooLarge` at the limit of the policy's
-    /// size, and with `unsupported` before an upgrade is finalized.
+    /// with `invalidArgument` for a malformed or built-in name, and with `tooLarge` at the limit of the policy's
+    /// size.
     public func addUser(_ user: String, timeout: Duration? = nil) async throws {
         let options = CallOptions(changing: timeout)
         try await call {
@@ -912,7 +905,7 @@ public struct Scaling: Sendable, Hashable {
     /// Replicas of each partition, given enough nodes: 1 to 9.
     public let replicationFactor: Int
     /// Whether partitions split by themselves. Default: true, unless the cluster was created with a partition
-    /// count or below feature level 6.
+    /// count.
     public let autoSplit: Bool
     /// With `autoSplit`, a partition splits above this many stored bytes: 1 MiB to 1 TiB. Default: 1 GiB.
     public let splitSize: Int
@@ -1028,7 +1021,7 @@ public struct ScalingPlan: Sendable, Hashable {
     /// first.
     public let blocked: [String]
 
-    init(_ record: DistkvFFI.ScalingPlanFields) {
+    init(_ record: DistkvFFI.ScalingPlan) {
         plan = Plan(record.plan)
         splits = record.splits.map { PlannedSplit($0) }
         blocked = record.blocked
@@ -1041,15 +1034,15 @@ public struct HealthReport: Sendable, Hashable {
     public let problems: [String]
     /// Conditions that need attention but do not make the cluster unhealthy, each with its remedy.
     public let warnings: [String]
-    /// The largest difference between the wall clocks of two reachable members; `nil` from an older node.
+    /// The largest difference between the wall clocks of two reachable members.
     public let clockSkewMs: Int?
-    /// The age of the last complete backup; `nil` if none is recorded, which needs feature level 10.
+    /// The age of the last complete backup; `nil` if none is recorded.
     public let backupAgeMs: Int?
     /// The archive has every write that was acknowledged this long ago; `nil` without an archive, or while that
     /// is unknown.
     public let archiveLagMs: Int?
 
-    init(_ record: DistkvFFI.HealthReportFields) {
+    init(_ record: DistkvFFI.HealthReport) {
         problems = record.problems
         warnings = record.warnings
         clockSkewMs = record.clockSkewMs.map { Int($0) }
@@ -1189,10 +1182,10 @@ public struct DeadJob: Sendable, Hashable {
     /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
     /// consumer crashed.
     public let error: String
-    /// When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record that.
+    /// When it was dead-lettered, in Unix milliseconds; 0 if the job was stored without it.
     public let diedAtMs: Int
 
-    init(_ record: DistkvFFI.DeadJobFields) {
+    init(_ record: DistkvFFI.DeadJob) {
         id = record.id
         value = record.value
         attempts = Int(record.attempts)

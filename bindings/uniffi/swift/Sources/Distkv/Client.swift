@@ -43,7 +43,7 @@ public final class Client: Sendable {
         try await Client.open(dataDir, settings: [:])
     }
 
-    /// The same with node options by name. Unless `listen` is set, the node serves only this OS user.
+    /// The same with node options by name.
     public static func open(_ dataDir: String, settings: [String: String]) async throws -> Client {
         try Client(await call { try await ClientHandle.open(dataDir: dataDir, settings: settings, cancel: $0) })
     }

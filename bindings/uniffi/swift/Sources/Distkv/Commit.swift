@@ -84,7 +84,7 @@ extension Client {
     public func commit(
         checks: [Check], writes: [Write], fence: (any FenceRef)? = NoFence(), timeout: Duration? = nil
     ) async throws -> [Changed] {
-        let (writes, fence) = (writes.map(\.native), fenceArgument(fence))
+        let (writes, fence) = (writes.map(\.native), try fenceArgument(fence))
         let written = writes.reduce(0) { $0 + $1.change.bytes }
         try carry(checks.reduce(written + (fence?.key.count ?? 0)) { $0 + $1.bytes })
         let checks = checks.map(\.native)

@@ -46,7 +46,7 @@ extension Client {
         fence: (any FenceRef)? = NoFence(),
         timeout: Duration? = nil
     ) async throws -> Int {
-        let (key, value, fence) = (key.data, value.data, fenceArgument(fence))
+        let (key, value, fence) = (key.data, value.data, try fenceArgument(fence))
         try carry(key, value, fence?.key)
         let expiry = Expiry(ttl: ttl, lease: lease, keep: keepTTL)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision, ifAbsent: ifAbsent)
@@ -64,7 +64,7 @@ extension Client {
     ///   - key: holds the integer.
     ///   - by: what to add.
     ///   - ttl: is set only if the key has no expiry yet, so later increments do not extend it.
-    ///   - keepTTL: whether the key keeps its TTL or lease, or becomes permanent.
+    ///   - keepTTL: whether the key keeps its TTL or lease, or becomes permanent. By default it keeps it.
     ///   - timeout: of the call.
     @discardableResult
     @_disfavoredOverload
@@ -85,7 +85,7 @@ extension Client {
     public func delete(
         _ key: some DataConvertible, ifRevision: Int? = nil, fence: (any FenceRef)?, timeout: Duration? = nil
     ) async throws -> Bool {
-        let (key, fence) = (key.data, fenceArgument(fence))
+        let (key, fence) = (key.data, try fenceArgument(fence))
         try carry(key, fence?.key)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision)
         return try await call { try await self.handle.deleteWith(key: key, fence: fence, options: options, cancel: $0) }

@@ -40,8 +40,8 @@ public struct Fence: FenceRef, Hashable, Codable {
     var native: DistkvFFI.Fence { .init(key: key, token: Int64(token)) }
 }
 
-/// The default of `fence` arguments: the write is not fenced. Unlike `nil`, which may come from a failed `tryLock`, it
-/// causes no warning.
+/// The default of `fence` arguments: the write is not fenced. `nil` is refused, because it may come from a failed
+/// `tryLock`.
 public struct NoFence: FenceRef {
     /// Creates the value.
     public init() {}
@@ -50,10 +50,11 @@ public struct NoFence: FenceRef {
     public var fence: Fence { Fence(key: Data(), token: 0) }
 }
 
-func fenceArgument(_ given: (any FenceRef)?) -> DistkvFFI.Fence? {
+func fenceArgument(_ given: (any FenceRef)?) throws -> DistkvFFI.Fence? {
     guard let given else {
-        warnOfNullFence()
-        return nil
+        throw DistkvError(
+            kind: .invalidArgument, message: "the fence is nil; check that the lock was acquired, or pass NoFence()",
+            retryable: false, maybeApplied: false, revision: nil)
     }
     if given is NoFence { return nil }
     return given.fence.native

@@ -40,9 +40,10 @@ public final class Job: Sendable {
         try await call { _ in try await self.handle.ack() }
     }
 
-    /// Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list
-    /// instead. Otherwise like `ack`.
-    public func retry(delay: Duration = .zero) async throws {
+    /// Returns the job to the end of its queue after `delay`, by default the claim's backoff. After its last attempt it
+    /// goes to the dead-letter list instead. Otherwise like `ack`.
+    public func retry(delay: Duration? = nil) async throws {
+        guard let delay else { return try await fail("") }
         try await call { _ in try await self.handle.retry(delayMs: delay.milliseconds) }
     }
 

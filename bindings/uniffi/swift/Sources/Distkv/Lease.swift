@@ -20,7 +20,7 @@ public struct LeaseID: LeaseRef, Hashable, Codable {
 }
 
 /// A lease, whose keys are deleted when it ends. It is renewed in the background until it is revoked or its client is
-/// closed. Dropping the last reference revokes it in the background, with a warning.
+/// closed, even if nothing refers to it.
 public final class Lease: LeaseRef {
     public let id: LeaseID
     /// How long the lease lasts without a renewal.
@@ -37,7 +37,11 @@ public final class Lease: LeaseRef {
     }
 
     deinit {
-        handle.warnIfHeld()
+        // The task ends at the latest when the client is closed.
+        Task.detached { [handle, client] in
+            try? await handle.over()
+            withExtendedLifetime(client) {}
+        }
     }
 
     /// Whether the lease may have ended: it was not renewed for a whole `ttl`, was revoked, or its client was closed.

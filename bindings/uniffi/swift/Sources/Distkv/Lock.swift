@@ -1,8 +1,8 @@
 internal import DistkvFFI
 import Foundation
 
-/// An acquired lock or a won election. By default it is renewed in the background, until its client is closed.
-/// Dropping the last reference releases it in the background, with a warning.
+/// An acquired lock or a won election. By default it is renewed in the background, until it is released or its
+/// client is closed, even if nothing refers to it.
 ///
 /// Pass it as the `fence` of writes that must fail once it is lost.
 public final class Lock: FenceRef {
@@ -19,7 +19,12 @@ public final class Lock: FenceRef {
     }
 
     deinit {
-        handle.warnIfHeld()
+        guard handle.markUnreferenced() else { return }
+        // The task ends at the latest when the client is closed.
+        Task.detached { [handle, client] in
+            try? await handle.lost(cancel: nil)
+            withExtendedLifetime(client) {}
+        }
     }
 
     /// The fencing token, which is greater than that of every earlier holder.
@@ -42,6 +47,11 @@ public final class Lock: FenceRef {
     @discardableResult
     public func release() async throws -> Bool {
         try await call { _ in try await self.handle.release() }
+    }
+
+    /// Like `release`, but throws a `conflict` if the lock was lost.
+    fileprivate func leave() async throws {
+        try await call { _ in try await self.handle.leave() }
     }
 }
 
@@ -82,7 +92,8 @@ extension Client {
 
     /// Runs `body` with a lock, and releases that when `body` returns or throws, also in a cancelled task.
     ///
-    /// Losing the lock does not cancel `body`: fence its writes, or use `Lock.awaitLoss`.
+    /// Losing the lock does not cancel `body`: fence its writes, or use `Lock.awaitLoss`. If `body` then returns, this
+    /// throws a `conflict`.
     @discardableResult
     public func withLock<T: Sendable>(
         _ name: some DataConvertible,
@@ -101,7 +112,7 @@ extension Client {
             _ = try? await lock.release()
             throw error
         }
-        try await lock.release()
+        try await lock.leave()
         return result
     }
 

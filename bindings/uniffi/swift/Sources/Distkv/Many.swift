@@ -2,10 +2,8 @@ import Foundation
 internal import DistkvFFI
 
 extension Client {
-    /// Reads many keys in one call and returns their values in order; `nil` for those that are absent. Keys of one root
-    /// partition are read from one point-in-time view, up to 4 MiB. The limits are 10,000 keys and 256 MiB of values.
-    ///
-    /// If some cannot be read, the first failure is thrown, and its `answers` has the others.
+    /// Reads many keys in one call and returns their values in order; `nil` for those that are absent. They are read
+    /// at one instant, unless the read is stale. The limits are 10,000 keys and 256 MiB of values.
     public func getMany(
         _ keys: some Sequence<some DataConvertible>,
         consistency: Consistency = .linearizable,
@@ -15,7 +13,8 @@ extension Client {
         try await getMany(keys, byPartition: false, consistency: consistency, prefer: prefer, timeout: timeout)
     }
 
-    /// The same, where `byPartition` reads only the keys of one current partition from one point-in-time view.
+    /// The same, where `byPartition` reads only the keys of one partition at one instant. If some then cannot be read,
+    /// the first failure is thrown, and its `answers` has the others.
     public func getMany(
         _ keys: some Sequence<some DataConvertible>,
         byPartition: Bool,
@@ -76,11 +75,7 @@ extension Client {
 
     /// Applies many changes in one call and returns their results in order. The limits are 10,000 changes and 16 MiB.
     ///
-    /// It is atomic within each root partition only, and distkv decides which keys share one. Their changes are applied
-    /// in order, all or none, and readers never see a partial result. Changes to different partitions are independent;
-    /// some may succeed while others fail.
-    ///
-    /// If some fail, the first failure is thrown, and its `answers` has the others.
+    /// The changes are applied in order, all or none.
     @discardableResult
     public func batch(
         _ changes: some Sequence<Change>, timeout: Duration? = nil
@@ -88,9 +83,8 @@ extension Client {
         try await batch(changes, byPartition: false, timeout: timeout)
     }
 
-    /// The same, where `byPartition` makes only the changes to one current partition atomic. Otherwise those to one root
-    /// partition (one that the cluster was created with) are, which costs a transaction once it has split.
-    /// With `partitions=auto`, only a current partition is ever atomic.
+    /// The same, where `byPartition` makes only the changes to one partition atomic, which avoids a transaction.
+    /// If some then fail, the first failure is thrown, and its `answers` has the others.
     @discardableResult
     public func batch(
         _ changes: some Sequence<Change>, byPartition: Bool, timeout: Duration? = nil

@@ -27,18 +27,19 @@ public final class Node: Sendable {
     /// cluster; given none it bootstraps one in an empty directory, or resumes the one in its directory.
     ///
     /// - Parameters:
-    ///   - dataDir: the directory with its identity, log and data. `nil`: all in memory, gone with the process.
+    ///   - dataDir: the directory with its identity, log and data. `nil`: all in memory, gone with the process,
+    ///     which a cluster member must confirm with the setting `in_memory`.
     ///   - listen: `IP:PORT` to listen on; port 0 picks a free one.
     ///   - join: `HOST:PORT` of members, through any of which this node joins.
     ///   - advertise: `HOST:PORT` that other nodes and clients use. `nil`: the listen address.
     ///   - bootstrap: create a cluster even if there are addresses to join, if none belongs to one.
-    ///   - partitions: the count at bootstrap, a power of two; setting it turns automatic splits off. `nil`: 8, or the
+    ///   - partitions: the count at bootstrap, a power of two; setting it turns automatic splits off. `nil`: auto, or the
     ///     cluster's.
     ///   - replicationFactor: the value at bootstrap; `Client.rescale` changes it later. `nil`: 3, or the cluster's.
     ///   - vnodes: virtual nodes, fixed at bootstrap. `nil`: 64, or the cluster's.
     ///   - zone: the failure zone (rack, data centre) of this node.
     ///   - weight: its relative share of the data, 0.01 to 100.
-    ///   - startTimeout: how long starting may take.
+    ///   - startTimeout: how long starting may take: by default 60 s, and without a limit with the setting `peers`.
     ///   - memoryLimit: bytes of memory for caches and memtables, or without a `dataDir` for all keys and
     ///     values. `nil`: 512 MiB, or a quarter of the cgroup's memory limit if that is less.
     ///   - logBudget: bytes that the log of all replicas may take. `nil`: 1 GiB.
@@ -51,7 +52,7 @@ public final class Node: Sendable {
     ///     10 s. `nil`: 1 s.
     ///   - bootstrapExpect: create a cluster once this many nodes are up, every address to join answers, and none
     ///     belongs to a cluster. Give all nodes the same value and addresses.
-    ///   - featureLevel: the feature level of a new cluster; a lower one lets older versions join.
+    ///   - featureLevel: the feature level of a new cluster. 19 by default; 18 admits nodes of 0.4.0.
     ///   - scrubRate: the rate limit of the background check of stored data, in bytes per second; 0 disables it.
     ///     `nil`: 4 MiB.
     ///   - scrubInterval: the time between two background checks of stored data. `nil`: a day.
@@ -69,7 +70,7 @@ public final class Node: Sendable {
         vnodes: Int? = nil,
         zone: String? = nil,
         weight: Double = 1,
-        startTimeout: Duration = .seconds(60),
+        startTimeout: Duration? = nil,
         memoryLimit: Int? = nil,
         logBudget: Int? = nil,
         diskReserve: Int? = nil,
@@ -87,7 +88,7 @@ public final class Node: Sendable {
         let options = NodeOptions(
             dataDir: dataDir, listen: listen, join: join, advertise: advertise, bootstrap: bootstrap,
             partitions: partitions.map(Int64.init), replicationFactor: replicationFactor.map(Int64.init),
-            vnodes: vnodes.map(Int64.init), zone: zone, weight: weight, startTimeoutMs: startTimeout.milliseconds,
+            vnodes: vnodes.map(Int64.init), zone: zone, weight: weight, startTimeoutMs: startTimeout?.milliseconds,
             memoryLimit: memoryLimit.map(Int64.init), logBudget: logBudget.map(Int64.init),
             diskReserve: diskReserve.map(Int64.init), snapshotRate: snapshotRate.map(Int64.init),
             compactionRate: compactionRate.map(Int64.init), heartbeatIntervalMs: heartbeatInterval?.milliseconds,

@@ -38,17 +38,12 @@ public struct Queue: Sendable {
     /// `ttl` is how long the claim outlives a consumer that has failed, and at least 100 ms. A job that was claimed
     /// `maxAttempts` times and not acknowledged goes to the dead-letter list. With `manualRenewal`, only `Job.renew`
     /// renews the claim, so a consumer that hangs loses it.
-    public func claim(
-        wait: Duration? = nil, ttl: Duration = .seconds(30), maxAttempts: Int = 5, manualRenewal: Bool = false
-    ) async throws -> Job? {
-        try await claim(wait: wait, ttl: ttl, maxAttempts: maxAttempts, manualRenewal: manualRenewal, backoff: .zero)
-    }
-
-    /// The same with a delay for jobs that fail. It starts at `backoff` and doubles with each attempt up to
+    ///
+    /// A job that fails is delayed. The delay starts at `backoff` and doubles with each attempt up to
     /// `maxBackoff`, by default 10 minutes. Jitter takes off up to half.
     public func claim(
-        wait: Duration? = nil, ttl: Duration = .seconds(30), maxAttempts: Int = 5, manualRenewal: Bool = false,
-        backoff: Duration, maxBackoff: Duration? = nil
+        wait: Duration? = nil, ttl: Duration = .seconds(30), maxAttempts: Int = 25, manualRenewal: Bool = false,
+        backoff: Duration = .seconds(1), maxBackoff: Duration? = nil
     ) async throws -> Job? {
         try carry(name)
         let settings = ClaimSettings(

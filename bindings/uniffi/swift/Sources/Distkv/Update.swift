@@ -20,7 +20,7 @@ extension Client {
         try await update(key, ttl: nil, keepTTL: nil, timeout: timeout, isolation: isolation, change)
     }
 
-    /// The same for a key that expires: `ttl` restarts its TTL, and `keepTTL` keeps its TTL or lease.
+    /// The same for a key that expires: `ttl` restarts its TTL, and `keepTTL: false` removes its TTL or lease.
     @discardableResult
     @_disfavoredOverload
     public func update(

@@ -14,7 +14,8 @@ extension Client {
             let (revision, absent) = (try with.int("if_revision"), try with.bool("if_absent") ?? false)
             let (ttl, timeout) = (try with.time("ttl_ms"), try with.time("timeout_ms"))
             let lease = try handles.take("lease", from: &with, Lease.self)
-            let fence = try handles.take("fence", from: &with, Lock.self)
+            let lock: (any FenceRef)? = try handles.take("fence", from: &with, Lock.self)
+            let fence: any FenceRef = lock ?? NoFence()
             return {
                 .result(
                     try await self.put(
@@ -36,12 +37,17 @@ extension Client {
         case "claim":
             let (name, jobs) = (try with.need("handle", with.text("handle")), queue(try with.required("queue")))
             let (wait, ttl) = (try with.time("wait_ms"), try with.time("ttl_ms") ?? .seconds(30))
-            let (most, manual) = (try with.int("max_attempts") ?? 5, try with.bool("manual_renewal") ?? false)
-            let (backoff, longest) = (try with.time("backoff_ms") ?? .zero, try with.time("max_backoff_ms"))
+            let (most, manual) = (try with.int("max_attempts"), try with.bool("manual_renewal") ?? false)
+            let (backoff, longest) = (try with.time("backoff_ms"), try with.time("max_backoff_ms"))
             return {
-                let job = try await jobs.claim(
-                    wait: wait, ttl: ttl, maxAttempts: most, manualRenewal: manual, backoff: backoff,
-                    maxBackoff: longest)
+                let job: Job?
+                if most == nil && backoff == nil {
+                    job = try await jobs.claim(wait: wait, ttl: ttl, manualRenewal: manual, maxBackoff: longest)
+                } else {
+                    job = try await jobs.claim(
+                        wait: wait, ttl: ttl, maxAttempts: most ?? 25, manualRenewal: manual,
+                        backoff: backoff ?? .seconds(1), maxBackoff: longest)
+                }
                 guard let job else { return .nothing }
                 handles.keep(job, as: name)
                 return .result((id: job.id, value: job.value, attempts: job.attempts, queue: job.queue))

@@ -87,7 +87,7 @@ final class Handles: @unchecked Sendable {
             let error = try with.need("error", with.text("error"))
             return waiting { try await job.fail(error) }
         case ("retry", let job as Job):
-            let delay = try with.time("delay_ms") ?? .zero
+            let delay = try with.time("delay_ms")
             return waiting { try await job.retry(delay: delay) }
         case ("events", let watch as Watch):
             let count = try with.need("count", with.int("count"))

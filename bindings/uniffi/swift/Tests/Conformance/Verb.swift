@@ -80,8 +80,10 @@ extension Client {
             let checks = try with.need("checks", with.list("checks", "checks", \.check))
             let given = try with.need("writes", with.list("writes", "writes") { $0 })
             let (changes, writes) = (given.compactMap(\.change), try given.map(handles.write))
-            let (fence, timeout) = (try handles.take("fence", from: &with, Lock.self), try with.time("timeout_ms"))
-            if fence == nil && changes.count == writes.count {
+            let lock: (any FenceRef)? = try handles.take("fence", from: &with, Lock.self)
+            let fence: any FenceRef = lock ?? NoFence()
+            let timeout = try with.time("timeout_ms")
+            if lock == nil && changes.count == writes.count {
                 return { .changes(try await self.commit(checks: checks, writes: changes, timeout: timeout)) }
             }
             return { .changes(try await self.commit(checks: checks, writes: writes, fence: fence, timeout: timeout)) }
@@ -186,6 +188,7 @@ extension Node {
         let bootstrapExpect = try with.int("bootstrap_expect")
         let featureLevel = try with.int("feature_level")
         let ephemeral = try with.bool("ephemeral") ?? false
+        let inMemory = try with.bool("in_memory") ?? false
         return {
             .node(
                 try await Node.start(
@@ -195,7 +198,7 @@ extension Node {
                     diskReserve: diskReserve, snapshotRate: snapshotRate, compactionRate: compactionRate,
                     heartbeatInterval: heartbeatInterval, electionTimeout: electionTimeout,
                     bootstrapExpect: bootstrapExpect, featureLevel: featureLevel,
-                    settings: ["ephemeral": String(ephemeral)]))
+                    settings: ["ephemeral": String(ephemeral), "in_memory": String(inMemory)]))
         }
     }
 }

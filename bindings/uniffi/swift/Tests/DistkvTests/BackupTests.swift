@@ -29,6 +29,7 @@ final class BackupTests: XCTestCase {
             let revision = try await source.put(key, key)
             revisions[key] = revision
         }
+        _ = try await source.createToken("root")
         let info = try await source.backup(file.path, timeout: .seconds(30))
         try await sourceNode.close()
         XCTAssertEqual(info.keys, 20)
@@ -37,12 +38,12 @@ final class BackupTests: XCTestCase {
 
         let memoryNode = try await Node.start()
         let memory = try memoryNode.client()
-        try await memory.restore(file.path, revisionFloor: revisionFloor)
+        try await memory.restore(file.path, revisionFloor: revisionFloor, keepTokens: true)
         try await checkRestored(memory, revisions)
         try await memoryNode.close()
 
         let data = directory.appendingPathComponent("data").path
-        try await restore(file.path, dataDir: data, partitions: 4, revisionFloor: revisionFloor)
+        try await restore(file.path, dataDir: data, partitions: 4, revisionFloor: revisionFloor, keepTokens: false)
         let diskNode = try await Node.start(dataDir: data, scrubRate: 0, scrubInterval: .seconds(3600))
         let status = try await diskNode.status()
         XCTAssertEqual(status.partitions, 4)

@@ -143,11 +143,35 @@ final class CoordinationTests: XCTestCase {
         }
     }
 
-    func testDroppingALockReleasesIt() async throws {
+    func testALockAndALeaseLastWithoutAReference() async throws {
         try await withClient { db in
-            let first = try await db.lock("job", ttl: ttl).token
-            let second = try await db.lock("job", ttl: ttl, wait: patience).token
-            XCTAssertGreaterThan(second, first)
+            let fence = try await db.lock("job", ttl: ttl).fence
+            let id = try await db.lease(ttl: ttl).id
+            await assertFails(.conflict) { try await db.lock("job", ttl: ttl, wait: .milliseconds(300)) }
+            try await db.put("key", "1", lease: id, fence: fence)
+            try await db.close()
+        }
+    }
+
+    func testAFailedTryLockAsTheFenceIsRefused() async throws {
+        try await withClient { db in
+            let holder = try await db.lock("job", ttl: ttl)
+            let failed = try await db.tryLock("job")
+            await assertFails(.invalidArgument) { try await db.put("key", "1", fence: failed) }
+            await assertFails(.invalidArgument) { try await db.delete("key", fence: failed) }
+            let value = try await db.get("key")
+            XCTAssertNil(value)
+            try await holder.release()
+        }
+    }
+
+    func testWithLockThrowsIfTheLockWasLost() async throws {
+        try await withClient { db in
+            await assertFails(.conflict) {
+                try await db.withLock("job", ttl: ttl) { _ in try await db.delete("_locks/job") }
+            }
+            let held = try await db.withLock("job", ttl: ttl) { try await $0.release() }
+            XCTAssertTrue(held)
         }
     }
 

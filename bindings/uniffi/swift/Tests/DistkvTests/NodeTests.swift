@@ -60,7 +60,7 @@ final class NodeTests: XCTestCase {
         try await withOneOfTwo(replicationFactor: 1) { client in
             let keys = (0..<100).map { "key/\($0)" }
             do {
-                try await client.putMany(keys.map { ($0, "value") }, timeout: .milliseconds(500))
+                try await client.putMany(keys.map { ($0, "value") }, byPartition: true, timeout: .milliseconds(500))
                 XCTFail("half of them cannot be put")
             } catch let error as DistkvError {
                 let answers = try XCTUnwrap(error.answers)
@@ -86,7 +86,7 @@ final class NodeTests: XCTestCase {
     private func withOneOfTwo(replicationFactor: Int, _ body: (Client) async throws -> Void) async throws {
         let first = try await Node.start(partitions: 8, replicationFactor: replicationFactor)
         defer { try? first.syncClose() }
-        let second = try await Node.start(join: [first.address])
+        let second = try await Node.start(join: [first.address], settings: ["in_memory": "true"])
         defer { try? second.syncClose() }
         let client = try first.client()
         // Both hold their share when nothing moves any more.

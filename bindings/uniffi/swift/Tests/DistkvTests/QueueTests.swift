@@ -4,7 +4,7 @@ import XCTest
 private struct Failed: Error {}
 
 private func claim(_ queue: Queue) async throws -> Job {
-    let job = try await queue.claim(wait: .seconds(60), ttl: .seconds(600), maxAttempts: 3)
+    let job = try await queue.claim(wait: .seconds(60), ttl: .seconds(600), maxAttempts: 3, backoff: .zero)
     return try XCTUnwrap(job)
 }
 

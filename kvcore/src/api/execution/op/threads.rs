@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use kvcore_runtime::os::{block_signals, no_thread};
+use kvcore_types::{Error, Result};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::{Completer, Op, Shared, Work, cancelled, panicked};
 use crate::api::execution::callbacks::in_callback;
-use crate::types::os::{block_signals, no_thread};
-use crate::types::{Error, Result};
 
 impl<T: Send + 'static> Op<T> {
     /// Runs `work` on a runtime, then passes its result to `finalize` on a new thread, which may block and completes
@@ -22,7 +22,8 @@ impl<T: Send + 'static> Op<T> {
         F: Future<Output = Result<U>> + Send + 'static,
         U: Send + 'static,
     {
-        let (task, waiter) = (runtime.spawn(work), runtime.clone());
+        let task = runtime.spawn(work);
+        let waiter = runtime.clone();
         let abort = task.abort_handle();
         let mut op = Op::on_thread("distkv-settle", move || {
             finalize(waiter.block_on(task).unwrap_or_else(|error| {
@@ -60,8 +61,10 @@ impl<T: Send + 'static> Op<T> {
         name: &str,
         work: F,
     ) -> std::result::Result<Op<T>, (Error, Option<F>)> {
-        let (shared, work) = (Shared::pending(None), Arc::new(Mutex::new(Some(work))));
-        let (completer, taken) = (Completer { shared: shared.clone() }, work.clone());
+        let shared = Shared::pending(None);
+        let work = Arc::new(Mutex::new(Some(work)));
+        let completer = Completer { shared: shared.clone() };
+        let taken = work.clone();
         let run = move || {
             block_signals();
             let work = taken.lock().take();

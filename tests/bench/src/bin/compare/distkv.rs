@@ -1,6 +1,6 @@
 //! Drives distkv through its native client, thin or in-process.
 
-use kvcore::api::{CallOptions, Change, Check, Client, Error, Kind, ScanOptions};
+use kvcore::api::{BatchOptions, CallOptions, Change, Check, Client, Error, Kind, ScanOptions};
 
 use crate::load::Driver;
 use crate::operation::Operation;
@@ -16,8 +16,15 @@ async fn execute(client: &Client, operation: Operation) -> Result<u64, Error> {
     match operation {
         Operation::Put(key, value) => client.put(key, value, defaults).await,
         Operation::PutMany(pairs) => {
-            let revisions = client.put_many(pairs, defaults).await?;
-            let written = revisions.into_iter().collect::<Result<Vec<_>, _>>()?;
+            // As transactions across partitions, concurrent batches would wait for each other's locks.
+            let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value });
+            let outcomes = client
+                .batch(
+                    puts.collect(),
+                    BatchOptions { call: defaults, by_partition: true, ..BatchOptions::default() },
+                )
+                .await?;
+            let written = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
             Ok(written.len() as u64)
         }
         Operation::Swap(key, value, revision) => {
@@ -41,7 +48,8 @@ async fn execute(client: &Client, operation: Operation) -> Result<u64, Error> {
         Operation::Scan(start, end) => {
             let options =
                 ScanOptions { start: Some(start), end: Some(end), ..ScanOptions::default() };
-            let (scan, mut found) = (client.scan(options)?, 0);
+            let scan = client.scan(options)?;
+            let mut found = 0;
             loop {
                 match scan.next().await?.len() {
                     0 => return Ok(found),

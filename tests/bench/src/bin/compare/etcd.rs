@@ -52,7 +52,8 @@ impl Members {
         let bind_addresses =
             peers.iter().zip(&addresses).map(|(a, b)| [bind_address(a), bind_address(b)]).collect();
         let peers = peers.iter().map(|peer| format!("http://{peer}")).collect();
-        let (program, dir) = (program.to_owned(), dir.to_owned());
+        let program = program.to_owned();
+        let dir = dir.to_owned();
         let mut members =
             Members { program, dir, peers, addresses, bind_addresses, processes: Vec::new() };
         members.processes = (0..3).map(|nth| members.spawn(nth)).collect();
@@ -62,10 +63,11 @@ impl Members {
     fn spawn(&self, nth: usize) -> Child {
         let named = self.peers.iter().enumerate().map(|(nth, peer)| format!("member-{nth}={peer}"));
         let cluster = named.collect::<Vec<_>>().join(",");
-        let (peer, name) = (&self.peers[nth], format!("member-{nth}"));
+        let peer = &self.peers[nth];
+        let name = format!("member-{nth}");
         let client = format!("http://{}", self.addresses[nth]);
         let [peer_bound, client_bound] =
-            self.bind_addresses[nth].clone().map(|it| format!("http://{it}"));
+            self.bind_addresses[nth].clone().map(|address| format!("http://{address}"));
         let log = File::create(self.dir.join(format!("{name}.log"))).expect("create the log file");
         Command::new(&self.program)
             // At "warn" etcd spends CPU time on logging every slow request.

@@ -163,8 +163,8 @@ impl Measurements {
             if figure.system != System::Distkv {
                 label += &format!(", {}", figure.system.name());
             }
-            let ([servers, _, disk], [their_servers, _, their_disk]) =
-                (figure.cost_per_call(), etcd.cost_per_call());
+            let [servers, _, disk] = figure.cost_per_call();
+            let [their_servers, _, their_disk] = etcd.cost_per_call();
             println!(
                 "{label:<40}{:>10.0}{:>10.0}{:>8.2}{:>8.2}{:>8.2}{:>8.2}{:>8.2}",
                 figure.rate(),
@@ -185,7 +185,8 @@ impl Measurements {
                 |system| self.find(system, load, LoadMode::InFlight(256)).map_or(f64::NAN, metric);
             figure(System::Distkv) / figure(System::Etcd)
         };
-        let (puts, gets) = (ratio("puts", Measurement::rate), ratio("gets", Measurement::rate));
+        let puts = ratio("puts", Measurement::rate);
+        let gets = ratio("gets", Measurement::rate);
         let p99 = ratio("puts", |figure| figure.ms(0.99));
         println!("ratio puts256={puts:.2} gets256={gets:.2} p99puts256={p99:.2}");
     }

@@ -27,7 +27,8 @@ where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
-    let (mut grpc, method) = (ready(channel).await?, PathAndQuery::from_static(method));
+    let mut grpc = ready(channel).await?;
+    let method = PathAndQuery::from_static(method);
     let response = grpc.unary(Request::new(request), method, ProstCodec::new()).await?;
     Ok(response.into_inner())
 }
@@ -40,10 +41,11 @@ async fn ready(channel: &Channel) -> Result<Grpc<Channel>, Status> {
 
 /// Counts the pairs of a scan. The node merges the pages of all partitions.
 async fn scan(channel: &Channel, scan: Scan) -> Result<u64, Status> {
-    let (mut grpc, method) =
-        (ready(channel).await?, PathAndQuery::from_static("/distkv.v1.Kv/Scan"));
+    let mut grpc = ready(channel).await?;
+    let method = PathAndQuery::from_static("/distkv.v1.Kv/Scan");
     let response = grpc.server_streaming(Request::new(scan), method, ProstCodec::new()).await?;
-    let (mut pages, mut found) = (response.into_inner(), 0);
+    let mut pages = response.into_inner();
+    let mut found = 0;
     while let Some(ScanResponse { pairs }) = pages.message().await? {
         found += pairs.len() as u64;
     }

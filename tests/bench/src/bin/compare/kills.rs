@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use cluster::{Cluster, TestEnv, eventually};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvcore::types::Token;
+use kvcore_types::Token;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::Runtime;
@@ -52,7 +52,7 @@ pub fn run(
             if *system == System::Etcd {
                 return measure(Members::start(etcd, env.path()), &mut random, runtime);
             }
-            let cluster = Cluster::of(&env, 3, &[]);
+            let cluster = Cluster::of(&env, 3, &["--partitions=8"]);
             cluster.wait_balanced(TIMEOUT);
             measure(cluster, &mut random, runtime)
         }));
@@ -90,7 +90,8 @@ fn measure(mut target: impl Target, random: &mut SmallRng, runtime: &Runtime) ->
 /// was forwarded to the dead leader does not delay the next.
 async fn poll(nodes: &[impl Driver]) {
     let started = Instant::now();
-    let (mut ticks, mut attempts) = (interval(POLL_INTERVAL), FuturesUnordered::new());
+    let mut ticks = interval(POLL_INTERVAL);
+    let mut attempts = FuturesUnordered::new();
     loop {
         tokio::select! {
             _ = ticks.tick() => {

@@ -86,7 +86,8 @@ impl Load {
     /// Runs and measures the load. `servers` are process ids.
     pub async fn run(self, driver: &impl Driver, data: &Data, servers: &[u32]) -> Stats {
         let (LoadMode::InFlight(callers) | LoadMode::Clients(callers)) = self.mode;
-        let (measuring, stopped) = (Cell::new(false), Cell::new(false));
+        let measuring = Cell::new(false);
+        let stopped = Cell::new(false);
         let stats = RefCell::new(Stats::default());
         let work = async |number| {
             let mut caller = Caller::new(number, data);

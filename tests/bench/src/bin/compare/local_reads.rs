@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cluster::{Cluster, Network, TestEnv, eventually, retrying_client, unused_address};
-use kvcore::api::{CallOptions, Consistency, Node, NodeOptions, Prefer};
+use kvcore::api::{CallOptions, Consistency, Node, NodeConfig, Prefer};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::{Builder, Runtime};
@@ -44,8 +44,11 @@ pub fn run(plan: &Plan, runtime: &Runtime) {
             rates(plan, &data, Consistency::Lease, |nth| nodes[nth].client().unwrap())
         });
         for (nth, (load, _)) in LOADS.iter().enumerate() {
-            let (etcd, without, with) = (etcd[nth], without[nth], with[nth]);
-            let (over_etcd, over_without) = (with / etcd, with / without);
+            let etcd = etcd[nth];
+            let without = without[nth];
+            let with = with[nth];
+            let over_etcd = with / etcd;
+            let over_without = with / without;
             println!(
                 "{load:<9} {rtt_ms} ms {etcd:8.0} {without:9.0} {with:9.0} {over_etcd:7.1} {over_without:10.2}"
             );
@@ -60,16 +63,17 @@ pub fn run(plan: &Plan, runtime: &Runtime) {
 fn start(env: &TestEnv, network: Option<&Network>, local_reads: bool) -> [Node; 3] {
     let addresses = [(); 3].map(|()| unused_address());
     let starting = [0, 1, 2].map(|nth| {
-        let mut options = NodeOptions::default();
-        options.listen = addresses[nth].clone();
+        let mut options = NodeConfig { listen: addresses[nth].clone(), ..NodeConfig::default() };
         if let Some(network) = network {
-            (options.listen, options.advertise) = (unused_address(), Some(addresses[nth].clone()));
+            options.listen = unused_address();
+            options.advertise = Some(addresses[nth].clone());
             network.relay(&addresses[nth], &options.listen);
         }
         options.data_dir = Some(env.path().join(nth.to_string()));
         options.join = addresses.to_vec();
-        (options.bootstrap_expect, options.local_reads) = (Some(3), local_reads);
-        Node::start_with(options)
+        options.bootstrap_expect = Some(3);
+        options.local_reads = local_reads;
+        Node::start(options)
     });
     let nodes = starting.map(|node| node.wait().unwrap());
     wait_balanced(&nodes[0]);
@@ -87,7 +91,9 @@ fn rates<D: Driver>(
     let pairs = Vec::from_iter((0..data.keys).map(|nth| (data.key(nth), data.value(&mut random))));
     let caller = |nth: usize, writes: f64, seed: u64| {
         Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let (driver, mut random, mut calls) = (connect(nth), SmallRng::seed_from_u64(seed), 0);
+            let driver = connect(nth);
+            let mut random = SmallRng::seed_from_u64(seed);
+            let mut calls = 0;
             for seconds in [plan.warm_up, plan.seconds] {
                 let end = Instant::now() + Duration::from_secs_f64(seconds);
                 calls = 0;
@@ -109,7 +115,8 @@ fn rates<D: Driver>(
         let mut rates = Vec::from_iter((0..plan.runs).map(|_| {
             thread::scope(|scope| {
                 let threads = [0, 1, 2].map(|nth| {
-                    let (caller, seed) = (&caller, data.next_seed());
+                    let caller = &caller;
+                    let seed = data.next_seed();
                     scope.spawn(move || caller(nth, writes, seed))
                 });
                 threads.into_iter().map(|thread| thread.join().unwrap()).sum::<f64>()
@@ -124,14 +131,16 @@ fn rates<D: Driver>(
 fn write_delay(signal: &str) -> Duration {
     let env = TestEnv::new();
     let mut cluster = Cluster::of(&env, 3, &["--partitions=1", "--local-reads"]);
-    let (client, key) = (retrying_client(&cluster.endpoints()), Bytes::from("key"));
+    let client = retrying_client(&cluster.endpoints());
+    let key = Bytes::from("key");
     let put = || {
         let started = Instant::now();
         client.put(key.clone(), key.clone(), CallOptions::default()).wait().unwrap();
         started.elapsed()
     };
     put();
-    let (consistency, prefer) = (Consistency::Lease, Prefer::Nearest);
+    let consistency = Consistency::Lease;
+    let prefer = Prefer::Nearest;
     eventually(TIMEOUT, "every replica to read locally", || {
         let options = || CallOptions { consistency, prefer, ..CallOptions::default() };
         let get = || client.get(key.clone(), options()).wait().unwrap().unwrap();

@@ -30,7 +30,7 @@ const GROUP_KEYS: u64 = 100;
 pub enum Operation {
     /// Sets the value of a key.
     Put(Bytes, Bytes),
-    /// Sets the values of many keys.
+    /// Sets the values of many keys. In distkv, it is atomic only per partition.
     PutMany(Vec<(Bytes, Bytes)>),
     /// Sets a key if it has this revision; 0 means absent.
     Swap(Bytes, Bytes, u64),
@@ -62,7 +62,8 @@ impl Data {
     pub fn new(keys: u64, value_bytes: usize) -> Data {
         let mut random_bytes = vec![0; RANDOM_BYTES];
         SmallRng::seed_from_u64(7).fill_bytes(&mut random_bytes);
-        let (inserted, random_bytes) = (Cell::new(keys), random_bytes.into());
+        let inserted = Cell::new(keys);
+        let random_bytes = random_bytes.into();
         let popular = Zipf::new(keys);
         Data {
             keys,

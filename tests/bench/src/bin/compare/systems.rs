@@ -56,7 +56,7 @@ impl<'a> Deployment<'a> {
                 Servers::Etcd(members)
             }
             System::Embedded => {
-                let cluster = Cluster::of(&env, 2, &[]);
+                let cluster = Cluster::of(&env, 2, &["--partitions=8"]);
                 let node = cluster.member(env.path());
                 wait_balanced(&node);
                 let client = node.client().expect("the node is open");
@@ -67,8 +67,8 @@ impl<'a> Deployment<'a> {
             }
             System::Distkv | System::Auto | System::Grpc => {
                 let specs = (0..3).map(|nth| env.node(&format!("node-{nth}")));
-                let auto = (system == System::Auto).then_some("--partitions=auto");
-                let cluster = Cluster::bootstrap(specs.collect(), auto.as_slice());
+                let partitions = (system != System::Auto).then_some("--partitions=8");
+                let cluster = Cluster::bootstrap(specs.collect(), partitions.as_slice());
                 cluster.wait_balanced(TIMEOUT);
                 let client = retrying_client(&cluster.endpoints());
                 if workload.grouped {
@@ -94,7 +94,8 @@ impl<'a> Deployment<'a> {
 
     /// Lets the cluster settle, runs one load with new clients and prints the result.
     pub fn measure(&self, workload: &'static Workload, load: Load) -> Measurement {
-        let (runtime, data) = (self.runtime, &self.data);
+        let runtime = self.runtime;
+        let data = &self.data;
         let pids: Vec<u32> = match &self.servers {
             Servers::Etcd(members) => {
                 runtime.block_on(members.compact());

@@ -66,7 +66,10 @@ mod tests {
             let workload = Workload::named(name);
             assert!(systems.iter().all(|system| workload.supports(*system)), "{name}");
             let etcd = ROWS.iter().find(|row| row.0 == workload.baseline && row.2.contains(&Etcd));
-            assert!(etcd.is_some_and(|row| modes.iter().all(|it| row.1.contains(it))), "{name}");
+            assert!(
+                etcd.is_some_and(|row| modes.iter().all(|mode| row.1.contains(mode))),
+                "{name}"
+            );
         }
     }
 }

@@ -8,9 +8,9 @@ use crate::work::{Mix, Work};
 /// A system under test and its client type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
-    /// distkv, through a thin client
+    /// distkv with eight partitions, through a thin client
     Distkv,
-    /// The same with `--partitions auto`
+    /// The same with the default, `--partitions auto`
     Auto,
     /// distkv, through an in-process node
     Embedded,

@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn rank_frequencies_match_the_distribution() {
         const SAMPLES: u32 = 200_000;
-        let (zipf, mut rng) = (Zipf::new(1000), SmallRng::seed_from_u64(7));
+        let zipf = Zipf::new(1000);
+        let mut rng = SmallRng::seed_from_u64(7);
         let mut counts = vec![0_u32; 1000];
         for _ in 0..SAMPLES {
             counts[zipf.sample(&mut rng) as usize] += 1;
@@ -63,7 +64,8 @@ mod tests {
             ranks.map(|rank| weight(rank as u64 + 1)).sum::<f64>() / zipf.sum
         };
         for ranks in [0..1, 1..2, 0..10, 0..100, 500..1000] {
-            let (share, expected) = (share(ranks.clone()), expected(ranks.clone()));
+            let share = share(ranks.clone());
+            let expected = expected(ranks.clone());
             assert!(
                 (share - expected).abs() < 0.03,
                 "{ranks:?}: share {share}, expected {expected}"

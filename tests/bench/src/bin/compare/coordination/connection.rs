@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cluster::{Cluster, TestEnv, TestNode, retrying_client};
 use futures::future::join_all;
-use kvcore::api::{Client, Lock, Watch, WatchOptions};
+use kvcore::api::{Client, Lock, LockOptions, Watch, WatchOptions};
 
 use super::{Benchmark, TIMEOUT, etcd_calls};
 use crate::etcd::{Etcd, Members};
@@ -64,7 +64,7 @@ impl Servers {
 
 /// Starts three nodes and waits until their leaders are balanced.
 pub fn start_distkv(env: &TestEnv) -> Cluster {
-    let cluster = Cluster::of(env, 3, &[]);
+    let cluster = Cluster::of(env, 3, &["--partitions=8"]);
     cluster.wait_balanced(TIMEOUT);
     cluster
 }
@@ -177,7 +177,10 @@ impl<'a> Locker<'a> {
                 LockGuard::Etcd(etcd, etcd_calls::lock(etcd, name, lease).await)
             }
             Locker::Distkv(client) => LockGuard::Distkv(
-                client.lock(name, TIMEOUT, Some(TIMEOUT)).await.expect("the lock is acquired"),
+                client
+                    .lock(name, TIMEOUT, Some(TIMEOUT), LockOptions::default())
+                    .await
+                    .expect("the lock is acquired"),
             ),
         }
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster::{TestEnv, retrying_client};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use kvcore::api::{CallOptions, Change, Client, ClientOptions, Consistency, Expiry};
+use kvcore::api::{CallOptions, Change, Client, ClientOptions, CommitOptions, Consistency, Expiry};
 use serde_json::{Value, json};
 use tokio::time::{sleep, sleep_until};
 
@@ -87,7 +87,8 @@ async fn measure(
     let deadline = Instant::now() + 3 * estimate + baseline + Duration::from_secs(5);
     let started = Instant::now();
     load(loader, PREFIX, keys, deadline).await?;
-    let (elapsed, stored) = (started.elapsed(), count(loader).await);
+    let elapsed = started.elapsed();
+    let stored = count(loader).await;
     println!("{keys} keys expiring: loaded in {elapsed:.1?}, estimated {estimate:.1?}");
     if Instant::now() + baseline / 2 > deadline {
         return Err("the expiring keys took much longer to load than the trial predicted".into());
@@ -119,8 +120,8 @@ async fn load(client: &Client, prefix: &str, keys: u64, deadline: Instant) -> Re
         let ttl = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         let put =
             |nth| (Change::Put { key: key(prefix, nth), value: value(nth) }, Expiry::After(ttl));
-        let writes = (batch * BATCH..keys.min((batch + 1) * BATCH)).map(put).collect();
-        client.commit_with(Vec::new(), writes, None, CallOptions::default())
+        let (writes, expiries) = (batch * BATCH..keys.min((batch + 1) * BATCH)).map(put).unzip();
+        client.commit(Vec::new(), writes, CommitOptions { expiries, ..CommitOptions::default() })
     });
     let loaded = batches.buffer_unordered(BATCHES_IN_FLIGHT).try_for_each(async |_| Ok(())).await;
     loaded.map_err(|error| format!("cannot load the expiring keys: {error}"))
@@ -153,7 +154,8 @@ async fn call(client: &Client, stop: impl Fn() -> bool) -> Calls {
     let caller = async |caller: u64| {
         let mut calls = Calls::default();
         for nth in (0..).take_while(|_| !stop()) {
-            let (key, started) = (key("other/", caller * 1000 + nth / 2 % 1000), Instant::now());
+            let key = key("other/", caller * 1000 + nth / 2 % 1000);
+            let started = Instant::now();
             let error = match nth % 2 {
                 0 => client.put(key, value(nth), CallOptions::default()).await.err(),
                 _ => client.get(key, CallOptions::default()).await.err(),

@@ -39,8 +39,8 @@ impl Total {
 pub fn run(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
     // distkv's client decodes on several threads, so etcd's gets as many.
     let runtime = Builder::new_multi_thread().enable_all().build().unwrap();
-    let (watchers, puts) =
-        (benchmark.sizes.watchers, benchmark.sizes.fanout_puts.div_ceil(WRITERS));
+    let watchers = benchmark.sizes.watchers;
+    let puts = benchmark.sizes.fanout_puts.div_ceil(WRITERS);
     let mut layouts = Vec::new();
     for &count in &benchmark.sizes.connections {
         let name = format!("{watchers} watchers on {count} connections");
@@ -66,8 +66,9 @@ pub fn run(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
         });
         let mut layout = json!({ "watchers": watchers, "connections": count });
         for (system, total) in &totals {
-            let (system, rate, Total { verified, missing, time, writing }) =
-                (system.name(), total.rate(), total);
+            let system = system.name();
+            let rate = total.rate();
+            let Total { verified, missing, time, writing } = total;
             println!(
                 "{name}, {system}: {rate:.0} events/s, {verified} verified, {missing} missing, puts took {writing:.1?} of {time:.1?}"
             );

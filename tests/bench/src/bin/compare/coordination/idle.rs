@@ -28,8 +28,8 @@ struct Usage {
 }
 
 pub fn run(benchmark: &Benchmark<'_>) -> Value {
-    let (count, duration) =
-        (benchmark.sizes.idle_watches, Duration::from_secs_f64(benchmark.sizes.idle_seconds));
+    let count = benchmark.sizes.idle_watches;
+    let duration = Duration::from_secs_f64(benchmark.sizes.idle_seconds);
     let env = TestEnv::new();
     let cluster = start_distkv(&env);
     let client = retrying_client(&cluster.endpoints());
@@ -60,8 +60,9 @@ pub fn run(benchmark: &Benchmark<'_>) -> Value {
         mib: after[nth].mib - before[nth].mib,
         cpu: after[nth].cpu - before[nth].cpu,
     });
-    let (mib, cpu, total) =
-        (servers.mib + own.mib, servers.cpu + own.cpu, after[0].cpu + after[1].cpu);
+    let mib = servers.mib + own.mib;
+    let cpu = servers.cpu + own.cpu;
+    let total = after[0].cpu + after[1].cpu;
     println!("{count} idle watches: opened in {opened:.1} s");
     println!(
         "{count} idle watches: {mib:.1} MiB more resident memory (servers {:.1}, client {:.1})",

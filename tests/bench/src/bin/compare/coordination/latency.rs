@@ -36,7 +36,8 @@ pub fn put_to_event(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
             let mut count = 0;
             let step = async || {
                 count += 1;
-                let (key, value) = (Bytes::from(format!("{prefix}{}", count % KEYS)), value(count));
+                let key = Bytes::from(format!("{prefix}{}", count % KEYS));
+                let value = value(count);
                 let started = Instant::now();
                 let receive = async {
                     let mut received = None;
@@ -122,7 +123,8 @@ async fn sample(
 fn report(name: &str, totals: &[(System, Latencies)]) -> Value {
     let mut results = json!({});
     for (system, latencies) in totals {
-        let (system, samples) = (system.name(), latencies.count());
+        let system = system.name();
+        let samples = latencies.count();
         let [p50, p99] = [0.5, 0.99].map(|fraction| latencies.quantile_ms(fraction));
         println!("{name}, {system}: p50 {p50:.2} ms, p99 {p99:.2} ms, {samples} samples");
         results[system] = json!({ "p50_ms": p50, "p99_ms": p99, "samples": samples });

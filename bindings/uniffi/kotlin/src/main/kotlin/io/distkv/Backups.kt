@@ -22,18 +22,26 @@ public sealed class Backups : Coordination() {
      *
      * @param revisionFloor new revisions and fencing tokens are higher than this, and always higher than the backup's.
      * @param timeout applies to each request, not to the whole restore.
+     * @param keepTokens whether to restore the backup's access tokens, including any that have been revoked since.
+     *   A backup that has tokens is refused while it is `null`.
      */
-    public suspend fun restore(path: String, revisionFloor: Long = 0, timeout: Duration? = null): BackupInfo =
-        awaited { handle.restore(path, revisionFloor, timeout?.milliseconds()) }
+    public suspend fun restore(
+        path: String,
+        revisionFloor: Long = 0,
+        timeout: Duration? = null,
+        keepTokens: Boolean? = null,
+    ): BackupInfo = awaited { handle.restore(path, revisionFloor, keepTokens, timeout?.milliseconds()) }
 }
 
 /**
  * Restores a backup file into a data directory. A node started on it is the first of a new cluster, which others join.
  * On failure or cancellation, what was written is removed.
  *
- * @param partitions at least the backup's. `null`: the backup's.
+ * @param partitions their number. `null`: the backup's.
  * @param replicationFactor `null`: the backup's.
  * @param revisionFloor new revisions and fencing tokens are higher than this, and always higher than the backup's.
+ * @param keepTokens whether to restore the backup's access tokens, including any that have been revoked since.
+ *   A backup that has tokens is refused while it is `null`.
  */
 public suspend fun restore(
     path: String,
@@ -41,8 +49,11 @@ public suspend fun restore(
     partitions: Int? = null,
     replicationFactor: Int? = null,
     revisionFloor: Long = 0,
+    keepTokens: Boolean? = null,
 ): BackupInfo = Running.during {
-    awaited { restoreDirectory(path, dataDir, partitions?.toLong(), replicationFactor?.toLong(), revisionFloor) }
+    awaited {
+        restoreDirectory(path, dataDir, partitions?.toLong(), replicationFactor?.toLong(), revisionFloor, keepTokens)
+    }
 }
 
 /** Reads a backup file completely and checks it. Throws [DistkvException.Corruption] if it is truncated or corrupt. */

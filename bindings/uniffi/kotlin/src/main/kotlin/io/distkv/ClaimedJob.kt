@@ -42,9 +42,14 @@ public class ClaimedJob internal constructor(
     /** Deletes the job. Throws [DistkvException.Conflict] if the claim has ended. It also runs in a cancelled coroutine. */
     public suspend fun ack(): Unit = withContext(NonCancellable) { awaited { handle.ack() } }
 
-    /** Returns the job to its queue after [delay], or after its last attempt to the dead-letter list. Otherwise like [ack]. */
-    public suspend fun retry(delay: Duration = Duration.ZERO): Unit =
+    /**
+     * Returns the job to its queue after [delay], by default the claim's backoff. After its last attempt it goes to the
+     * dead-letter list instead. Otherwise like [ack].
+     */
+    public suspend fun retry(delay: Duration? = null) {
+        if (delay == null) return fail("")
         withContext(NonCancellable) { awaited { handle.retry(delay.milliseconds()) } }
+    }
 
     /** Like [retry], with the claim's backoff as the delay. After the last attempt, the dead-letter list keeps [error]. */
     public suspend fun fail(error: String): Unit = withContext(NonCancellable) { awaited { handle.fail(errorText(error)) } }

@@ -158,10 +158,8 @@ public class Client internal constructor(
     ): Long? = update(key.utf8(), timeout, change)
 
     /**
-     * Reads many keys in one call and returns their values in order; `null` for those that are absent. Keys of one root
-     * partition are read from one point-in-time view, up to 4 MiB. The limits are 10,000 keys and 256 MiB of values.
-     *
-     * If some cannot be read, the first failure is thrown, and its [DistkvException.answers] has the others.
+     * Reads many keys in one call and returns their values in order; `null` for those that are absent. They are read
+     * at one instant, unless the read is stale. The limits are 10,000 keys and 256 MiB of values.
      */
     public suspend fun getMany(
         keys: Iterable<ByteArray>,
@@ -201,11 +199,7 @@ public class Client internal constructor(
     /**
      * Applies many changes in one call and returns their results in order. The limits are 10,000 changes and 16 MiB.
      *
-     * It is atomic within each root partition only, and distkv decides which keys share one. Their changes are applied
-     * in order, all or none, and readers never see a partial result. Changes to different partitions are independent;
-     * some may succeed while others fail.
-     *
-     * If some fail, the first failure is thrown, and its [DistkvException.answers] has the others.
+     * The changes are applied in order, all or none.
      */
     public suspend fun batch(changes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
         batch(changes, false, timeout)
@@ -322,11 +316,10 @@ public class Client internal constructor(
      * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
      * the new value. An absent key counts as 0.
      *
-     * The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-     * set only if the key has no expiry yet, so later increments do not extend it.
+     * By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet, so
+     * later increments do not extend it.
      *
-     * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows;
-     * [DistkvException.Unsupported] below feature level 3.
+     * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows.
      */
     public suspend fun increment(key: ByteArray, by: Long = 1, timeout: Duration? = null): Long = unlessCancelled {
         handle.increment(key, by, changing(timeout))
@@ -362,8 +355,9 @@ public class Client internal constructor(
      * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
      * deleted. The timeout applies to each page.
      *
-     * An empty prefix deletes every key, and fails with [DistkvException.InvalidArgument] unless `allowAll` is
-     * set. That includes held locks, with a warning.
+     * It leaves the keys of locks, elections and queues, unless the prefix starts with `locks`, `elections` or
+     * `queues`. An empty prefix deletes all other keys, and fails with [DistkvException.InvalidArgument] unless
+     * `allowAll` is set.
      */
     public suspend fun deletePrefix(
         prefix: ByteArray,
@@ -378,8 +372,8 @@ public class Client internal constructor(
         deletePrefix(prefix.utf8(), allowAll, timeout)
 
     /**
-     * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-     * atomic. The timeout applies to each page.
+     * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+     * those of queues unless the prefix starts with `queues`. It is not atomic. The timeout applies to each page.
      *
      * An empty prefix fails with [DistkvException.InvalidArgument] unless `allowAll` is set.
      */
@@ -423,8 +417,7 @@ public class Client internal constructor(
      * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds.
      * For administrators only.
      *
-     * [DistkvException.InvalidArgument] if the prefix has keys, is reserved or overlaps another rule;
-     * [DistkvException.Unsupported] below feature level 9.
+     * [DistkvException.InvalidArgument] if the prefix has keys, is reserved or overlaps another rule.
      */
     public suspend fun colocate(prefix: ByteArray, segments: Int = 1, timeout: Duration? = null): Unit = awaited {
         handle.colocate(prefix, segments.toLong(), changing(timeout))
@@ -445,8 +438,7 @@ public class Client internal constructor(
      * Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
      * created.
      *
-     * [DistkvException.InvalidArgument] for a name that is empty, has a "/" or more than 200 bytes;
-     * [DistkvException.Unsupported] below feature level 9.
+     * [DistkvException.InvalidArgument] for a name that is empty, has a "/" or more than 200 bytes.
      */
     public suspend fun enqueue(
         queue: ByteArray,
@@ -537,7 +529,7 @@ public class Client internal constructor(
      * limit above 1,000.
      */
     public suspend fun deadJobs(queue: ByteArray, limit: Int = 100, timeout: Duration? = null): List<DeadJob> = awaited {
-        handle.deadJobs(queue, limit.toLong(), changing(timeout)).map { DeadJob(it) }
+        handle.deadJobs(queue, limit.toLong(), changing(timeout))
     }
 
     /** The same for text. */
@@ -595,8 +587,6 @@ public class Client internal constructor(
 
     /**
      * Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
-     *
-     * [DistkvException.Unsupported] if that node is too old to report them.
      */
     public suspend fun ring(): Ring = awaited {
         handle.ring()
@@ -607,7 +597,7 @@ public class Client internal constructor(
      * nothing. The first added node is called "new-1".
      *
      * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] for a weight out of range,
-     * or if no node would remain; [DistkvException.Unsupported] if the responding node is too old.
+     * or if no node would remain.
      */
     public suspend fun plan(
         withNodes: List<Newcomer> = emptyList(),
@@ -646,7 +636,7 @@ public class Client internal constructor(
      * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
      * Does nothing if it is not leaving.
      *
-     * [DistkvException.NotFound] if it has already left; [DistkvException.Unsupported] below feature level 11.
+     * [DistkvException.NotFound] if it has already left.
      */
     public suspend fun cancelLeave(node: String, timeout: Duration? = null): Unit = awaited {
         handle.cancelLeave(node, changing(timeout))
@@ -716,7 +706,7 @@ public class Client internal constructor(
      * certificate. The cluster is healthy only if there are no problems.
      */
     public suspend fun healthReport(timeout: Duration? = null): HealthReport = awaited {
-        handle.healthReport(changing(timeout)).let { HealthReport(it) }
+        handle.healthReport(changing(timeout))
     }
 
     /**
@@ -765,9 +755,8 @@ public class Client internal constructor(
      * letters, digits and "-_.@:".
      *
      * All changes to users, roles and tokens fail with [DistkvException.PermissionDenied] unless the caller is an
-     * administrator, with [DistkvException.InvalidArgument] for a malformed or built-in name, with
-     * [DistkvException.TooLarge] at the limit of the policy's size, and with [DistkvException.Unsupported] before
-     * an upgrade is finalized.
+     * administrator, with [DistkvException.InvalidArgument] for a malformed or built-in name, and with
+     * [DistkvException.TooLarge] at the limit of the policy's size.
      */
     public suspend fun addUser(user: String, timeout: Duration? = null): Unit = awaited {
         handle.addUser(user, changing(timeout))
@@ -901,14 +890,10 @@ public class Client internal constructor(
             }
         }
 
-        @Deprecated("Kept for programs compiled without the settings parameter", level = DeprecationLevel.HIDDEN)
-        public suspend fun connect(endpoints: String, timeout: Duration = TIMEOUT): Client =
-            connect(endpoints, timeout, emptyMap())
-
         /** Opens a store in a directory: starts a node in this process, and returns a client of it. */
         public suspend fun open(dataDir: String): Client = open(dataDir, emptyMap())
 
-        /** The same with node options by name. Unless `listen` is set, the node serves only this OS user. */
+        /** The same with node options by name. */
         public suspend fun open(dataDir: String, settings: Map<String, String>): Client =
             Running.add { Client(acquired { ClientHandle.open(dataDir, settings, it) }) }
     }

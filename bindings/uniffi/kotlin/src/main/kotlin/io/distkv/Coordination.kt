@@ -20,7 +20,7 @@ import kotlin.time.Duration.Companion.seconds
 
 internal val DEFAULT_TTL = 10.seconds
 
-/** The operations of [Client] for watches, TTLs, leases, locks and elections. They need feature level 4. */
+/** The operations of [Client] for watches, TTLs, leases, locks and elections. */
 public sealed class Coordination {
     internal abstract val handle: ClientHandle
     internal abstract val direct: Direct
@@ -63,7 +63,7 @@ public sealed class Coordination {
      *
      * @param ttl delete the key after this time. A put without [ttl] or [lease] clears the key's expiry.
      * @param lease delete the key when this lease ends; [DistkvException.NotFound] if it has ended.
-     * @param fence write only while this lock is held; otherwise [DistkvException.Conflict].
+     * @param fence write only while this lock is held; otherwise [DistkvException.Conflict]. `null` is refused.
      */
     public suspend fun put(
         key: ByteArray,
@@ -238,14 +238,15 @@ public sealed class Coordination {
     /**
      * Runs [body] with a [lock], and releases that when [body] returns, throws or is cancelled.
      *
-     * Losing the lock does not cancel [body]: fence its writes, or use [Lock.awaitLoss].
+     * Losing the lock does not cancel [body]: fence its writes, or use [Lock.awaitLoss]. If [body] then returns, this throws
+     * [DistkvException.Conflict].
      */
     public suspend fun <T> withLock(
         name: ByteArray,
         ttl: Duration = DEFAULT_TTL,
         wait: Duration? = null,
         body: suspend (Lock) -> T,
-    ): T = lock(name, ttl, wait).useSuspending(Lock::release, body)
+    ): T = lock(name, ttl, wait).useSuspending(Lock::leave, body)
 
     /** The same for text. */
     public suspend fun <T> withLock(
@@ -263,7 +264,7 @@ public sealed class Coordination {
         label: String? = null,
         manualRenewal: Boolean = false,
         body: suspend (Lock) -> T,
-    ): T = lock(name, ttl, wait, label, manualRenewal).useSuspending(Lock::release, body)
+    ): T = lock(name, ttl, wait, label, manualRenewal).useSuspending(Lock::leave, body)
 
     /** The same for text. */
     public suspend fun <T> withLock(

@@ -3,14 +3,14 @@ package io.distkv
 import kotlin.experimental.ExperimentalTypeInference
 import kotlin.time.Duration
 
-/** The overloads of [Client] that keep or set the expiry of what they write. Keeping one needs feature level 8. */
+/** The overloads of [Client] that keep or set the expiry of what they write. */
 @OptIn(ExperimentalTypeInference::class)
 public sealed class ExpiringWrites : Partitions() {
     /**
      * [Client.increment] for a key that expires.
      *
      * @param ttl is set only if the key has no expiry yet, so later increments do not extend it.
-     * @param keepTtl whether the key keeps its TTL or lease, or becomes permanent.
+     * @param keepTtl whether the key keeps its TTL or lease, or becomes permanent. By default it keeps it.
      */
     public suspend fun increment(
         key: ByteArray,
@@ -128,7 +128,7 @@ public sealed class ExpiringWrites : Partitions() {
     ): List<Long> =
         putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
 
-    /** [Client.update] for a key that expires: [ttl] restarts its TTL, and [keepTtl] keeps its TTL or lease. */
+    /** [Client.update] for a key that expires: [ttl] restarts its TTL, and `keepTtl = false` removes its TTL or lease. */
     @OverloadResolutionByLambdaReturnType
     public suspend fun update(
         key: ByteArray,

@@ -2,7 +2,6 @@ package io.distkv
 
 import io.distkv.ffi.electionKey
 import io.distkv.ffi.lockKey
-import io.distkv.ffi.warnOfNullFence
 import io.distkv.ffi.Fence as NativeFence
 
 /** A [Lock] or its [Fence]. */
@@ -48,10 +47,12 @@ public class Fence(public val key: ByteArray, public val token: Long) : FenceRef
 
 internal fun FenceRef.toNative(): NativeFence = NativeFence(fence.key, fence.token)
 
-/** The default of `fence` arguments. It differs from `null`, which may come from a failed `tryLock`. */
+/** The default of `fence` arguments. `null` is refused, because it may come from a failed `tryLock`. */
 internal val NO_FENCE: FenceRef = Fence(ByteArray(0), 0)
 
 internal fun fenceArgument(fence: FenceRef?): NativeFence? {
-    if (fence == null) native { warnOfNullFence() }
-    return fence?.takeUnless { it === NO_FENCE }?.toNative()
+    if (fence == null) {
+        throw DistkvException.InvalidArgument("the fence is null; check that the lock was acquired, or omit the argument")
+    }
+    return fence.takeUnless { it === NO_FENCE }?.toNative()
 }

@@ -32,6 +32,12 @@ public class Lock internal constructor(private val handle: LockHandle, private v
         return withContext(NonCancellable) { awaited { handle.release() } }
     }
 
+    /** Like [close], but suspends. */
+    internal suspend fun leave() {
+        client.held.remove(this)
+        withContext(NonCancellable) { awaited { handle.leave() } }
+    }
+
     /** Restarts the TTL, as `manualRenewal` requires. Throws [DistkvException.Conflict] if the lock may be lost. */
     public suspend fun renew(): Unit = unlessCancelled { handle.renew() }
 
@@ -45,10 +51,10 @@ public class Lock internal constructor(private val handle: LockHandle, private v
     @PublishedApi
     internal fun enter(): AutoCloseable = apply { native { handle.enter() } }
 
-    /** Like [release], but blocks the thread. */
+    /** Like [release], but blocks the thread, and throws [DistkvException.Conflict] if the lock was lost before its release. */
     override fun close() {
         client.held.remove(this)
-        native { handle.releaseBlocking() }
+        native { handle.leaveBlocking() }
     }
 
     override fun toString(): String = "Lock(key=${fence.key.decodeToString()}, token=$token)"

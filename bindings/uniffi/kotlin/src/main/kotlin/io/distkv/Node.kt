@@ -3,7 +3,6 @@ package io.distkv
 import io.distkv.ffi.NodeHandle
 import io.distkv.ffi.NodeOptions
 import kotlin.time.Duration
-import kotlin.time.Duration.Companion.seconds
 
 /**
  * A node in this process: it holds replicas, votes, and serves clients. Any thread and any coroutine may use it.
@@ -62,21 +61,22 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * Starts a node; returns when it is a member of a cluster and can serve. Given addresses to [join] it joins
          * their cluster; given none it bootstraps one in an empty directory, or resumes the one in its directory.
          *
-         * @param dataDir the directory with its identity, log and data. `null`: all in memory, gone with the process.
+         * @param dataDir the directory with its identity, log and data. `null`: all in memory, gone with the process,
+         *   which a cluster member must confirm with the setting `in_memory`.
          * @param listen `IP:PORT` to listen on; port 0 picks a free one.
          * @param join `HOST:PORT` of members, through any of which this node joins.
          * @param advertise `HOST:PORT` that other nodes and clients use. `null`: the listen address.
          * @param bootstrap create a cluster even if there are addresses to join, if none belongs to one.
          * @param bootstrapExpect create a cluster once this many nodes are up, every address to join answers, and none
          * belongs to a cluster. Give all nodes the same value and addresses.
-         * @param featureLevel the feature level of a new cluster; a lower one lets older versions join.
-         * @param partitions the count at bootstrap, a power of two; setting it turns automatic splits off. `null`: 8, or
+         * @param featureLevel the feature level of a new cluster. 19 by default; 18 admits nodes of 0.4.0.
+         * @param partitions the count at bootstrap, a power of two; setting it turns automatic splits off. `null`: auto, or
          * the cluster's.
          * @param replicationFactor the value at bootstrap; [Client.rescale] changes it later. `null`: 3, or the cluster's.
          * @param vnodes virtual nodes, fixed at bootstrap. `null`: 64, or the cluster's.
          * @param zone the failure zone (rack, data centre) of this node.
          * @param weight its relative share of the data, 0.01 to 100.
-         * @param startTimeout how long starting may take.
+         * @param startTimeout how long starting may take: by default 60 s, and without a limit with the setting `peers`.
          * @param memoryLimit bytes of memory for caches and memtables, or without a [dataDir] for all keys and
          * values. `null`: 512 MiB, or a quarter of the cgroup's memory limit if that is less.
          * @param logBudget bytes that the log of all replicas may take. `null`: 1 GiB.
@@ -105,7 +105,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             vnodes: Int? = null,
             zone: String? = null,
             weight: Double = 1.0,
-            startTimeout: Duration = 60.seconds,
+            startTimeout: Duration? = null,
             memoryLimit: Long? = null,
             logBudget: Long? = null,
             diskReserve: Long? = null,
@@ -131,7 +131,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 vnodes = vnodes?.toLong(),
                 zone = zone,
                 weight = weight,
-                startTimeoutMs = startTimeout.milliseconds(),
+                startTimeoutMs = startTimeout?.milliseconds(),
                 memoryLimit = memoryLimit,
                 logBudget = logBudget,
                 diskReserve = diskReserve,
@@ -148,28 +148,5 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             )
             return Running.add { Node(acquired { NodeHandle.start(options, it) }) }
         }
-
-        @Deprecated("Kept for programs compiled without the timer parameters", level = DeprecationLevel.HIDDEN)
-        public suspend fun start(
-            dataDir: String? = null,
-            listen: String = "127.0.0.1:0",
-            join: List<String> = emptyList(),
-            advertise: String? = null,
-            bootstrap: Boolean = false,
-            partitions: Int? = null,
-            replicationFactor: Int? = null,
-            vnodes: Int? = null,
-            zone: String? = null,
-            weight: Double = 1.0,
-            startTimeout: Duration = 60.seconds,
-            memoryLimit: Long? = null,
-            logBudget: Long? = null,
-            diskReserve: Long? = null,
-            snapshotRate: Long? = null,
-            compactionRate: Long? = null,
-        ): Node = start(
-            dataDir, listen, join, advertise, bootstrap, partitions, replicationFactor, vnodes, zone, weight,
-            startTimeout, memoryLimit, logBudget, diskReserve, snapshotRate, compactionRate, null, null,
-        )
     }
 }

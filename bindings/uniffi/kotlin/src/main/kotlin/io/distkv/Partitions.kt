@@ -13,8 +13,6 @@ public sealed class Partitions : Backups() {
     /**
      * Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
      * stage is "waiting", "copying" or "finishing".
-     *
-     * [DistkvException.Unsupported] if the responding node is too old to split.
      */
     public suspend fun scaling(timeout: Duration? = null): ScalingStatus = awaited {
         handle.scaling(changing(timeout))
@@ -25,8 +23,7 @@ public sealed class Partitions : Backups() {
      * MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
      * `ring()` shows progress.
      *
-     * [DistkvException.InvalidArgument] for a setting out of range; [DistkvException.Unsupported] below feature
-     * level 6.
+     * [DistkvException.InvalidArgument] for a setting out of range.
      */
     public suspend fun rescale(
         replicationFactor: Int? = null,
@@ -42,7 +39,7 @@ public sealed class Partitions : Backups() {
      * if the partition has split already. Partitions cannot be merged.
      *
      * [DistkvException.NotFound] if there is no such partition; [DistkvException.InvalidArgument] if it cannot be
-     * split further; [DistkvException.Unsupported] below feature level 6.
+     * split further.
      */
     public suspend fun split(partition: Int, timeout: Duration? = null): Unit = awaited {
         handle.split(partition.toLong(), changing(timeout))
@@ -65,7 +62,7 @@ public sealed class Partitions : Backups() {
             withoutNodes,
             ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize),
             changing(timeout),
-        ).let { ScalingPlan(it) }
+        )
     }
     // END GENERATED
 
@@ -134,9 +131,8 @@ public sealed class Partitions : Backups() {
     ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition)
 
     /**
-     * [Client.batch], where [byPartition] makes only the changes to one current partition atomic. Otherwise those to one
-     * root partition (one that the cluster was created with) are, which costs a transaction once it has split.
-     * With `partitions=auto`, only a current partition is ever atomic.
+     * [Client.batch], where [byPartition] makes only the changes to one partition atomic, which avoids a transaction.
+     * If some then fail, the first failure is thrown, and its [DistkvException.answers] has the others.
      */
     public suspend fun batch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration? = null): List<Changed> =
         all(sendBatch(changes, byPartition, timeout)) { it.orThrow() }

@@ -12,7 +12,8 @@ import kotlin.time.Duration.Companion.minutes
 import kotlin.time.Duration.Companion.seconds
 
 internal val DEFAULT_CLAIM_TTL = 30.seconds
-internal const val DEFAULT_MAX_ATTEMPTS = 5
+internal val DEFAULT_BACKOFF = 1.seconds
+internal const val DEFAULT_MAX_ATTEMPTS = 25
 
 /** A handle to a named job queue. Each job is delivered at least once, to one consumer at a time. */
 public class Queue internal constructor(internal val client: Client, internal val name: ByteArray) {
@@ -99,17 +100,6 @@ public class Queue internal constructor(internal val client: Client, internal va
      * @param ttl how long the claim outlives a consumer that has failed; at least 100 ms.
      * @param maxAttempts a job that was claimed this often and not acknowledged goes to the dead-letter list.
      * @param manualRenewal only [ClaimedJob.renew] renews the claim, so a consumer that hangs loses it.
-     */
-    public suspend fun claim(
-        wait: Duration? = null,
-        ttl: Duration = DEFAULT_CLAIM_TTL,
-        maxAttempts: Int = DEFAULT_MAX_ATTEMPTS,
-        manualRenewal: Boolean = false,
-    ): ClaimedJob? = claim(wait, ttl, maxAttempts, manualRenewal, Duration.ZERO)
-
-    /**
-     * The same with a delay for jobs that fail.
-     *
      * @param backoff the delay after a job's first failure. It doubles with each attempt, and jitter takes off up to half.
      * @param maxBackoff the delay at which the doubling stops; 10 minutes by default.
      */
@@ -118,7 +108,7 @@ public class Queue internal constructor(internal val client: Client, internal va
         ttl: Duration = DEFAULT_CLAIM_TTL,
         maxAttempts: Int = DEFAULT_MAX_ATTEMPTS,
         manualRenewal: Boolean = false,
-        backoff: Duration = Duration.ZERO,
+        backoff: Duration = DEFAULT_BACKOFF,
         maxBackoff: Duration? = null,
     ): ClaimedJob? {
         val context = currentCoroutineContext()

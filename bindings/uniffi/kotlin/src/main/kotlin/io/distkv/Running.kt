@@ -74,7 +74,11 @@ internal object Running {
         }
         runCatching { hook.awaitOthers() }
         // An application that needs the result closes the node itself.
-        nodes().forEach { runCatching { it.close() } }
+        for (node in nodes()) {
+            runCatching { node.close() }.onFailure {
+                System.err.println("distkv: the node did not close cleanly: ${it.message}")
+            }
+        }
         LogForwarder.await(forwarder)
     }
 }

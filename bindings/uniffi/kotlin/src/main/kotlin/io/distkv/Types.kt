@@ -142,7 +142,7 @@ public typealias Plan = io.distkv.ffi.Plan
  *
  * - `replicationFactor: Long`: Replicas of each partition, given enough nodes: 1 to 9.
  * - `autoSplit: Boolean`: Whether partitions split by themselves. Default: true, unless the cluster was created
- * with a partition count or below feature level 6.
+ * with a partition count.
  * - `splitSize: Long`: With `autoSplit`, a partition splits above this many stored bytes: 1 MiB to 1 TiB.
  * Default: 1 GiB.
  */
@@ -245,10 +245,8 @@ public typealias AccessList = io.distkv.ffi.AccessList
  * - `problems: List<String>`: One sentence per problem. Empty if the cluster is healthy.
  * - `warnings: List<String>`: Conditions that need attention but do not make the cluster unhealthy, each with its
  * remedy.
- * - `clockSkewMs: Long?`: The largest difference between the wall clocks of two reachable members; `null` from an
- * older node.
- * - `backupAgeMs: Long?`: The age of the last complete backup; `null` if none is recorded, which needs feature
- * level 10.
+ * - `clockSkewMs: Long?`: The largest difference between the wall clocks of two reachable members.
+ * - `backupAgeMs: Long?`: The age of the last complete backup; `null` if none is recorded.
  * - `archiveLagMs: Long?`: The archive has every write that was acknowledged this long ago; `null` without an
  * archive, or while that is unknown.
  */
@@ -324,8 +322,7 @@ public typealias QueueInfo = io.distkv.ffi.QueueInfo
  * - `attempts: Long`: How many times it was claimed.
  * - `error: String`: The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was
  * reported, as when its consumer crashed.
- * - `diedAtMs: Long`: When it was dead-lettered, in Unix milliseconds; 0 if the nodes' version does not record
- * that.
+ * - `diedAtMs: Long`: When it was dead-lettered, in Unix milliseconds; 0 if the job was stored without it.
  */
 public typealias DeadJob = io.distkv.ffi.DeadJob
 // END GENERATED

@@ -30,6 +30,7 @@ class BackupTest {
         val info = Node.start(partitions = 2).use { node ->
             val db = node.client()
             for (number in 0 until 20) revisions["key/$number"] = db.put("key/$number", "key/$number")
+            db.createToken("root")
             db.backup(path, timeout = 30.seconds)
         }
         assertEquals(20L, info.keys)
@@ -37,12 +38,13 @@ class BackupTest {
 
         Node.start().use { node ->
             val db = node.client()
-            assertEquals(info, db.restore(path, revisionFloor = floor))
+            assertThrows<DistkvException.InvalidArgument> { db.restore(path) }
+            assertEquals(info, db.restore(path, revisionFloor = floor, keepTokens = true))
             checkRestored(db, revisions)
         }
 
         val data = dir.resolve("data").toString()
-        assertEquals(info, restore(path, data, partitions = 4, revisionFloor = floor))
+        assertEquals(info, restore(path, data, partitions = 4, revisionFloor = floor, keepTokens = false))
         Node.start(dataDir = data, scrubRate = 0L, scrubInterval = 3600.seconds).use { node ->
             assertEquals(4L, node.status().partitions)
             checkRestored(node.client(), revisions)

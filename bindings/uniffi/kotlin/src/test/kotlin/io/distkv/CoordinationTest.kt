@@ -23,7 +23,6 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.TestInstance
 import org.junit.jupiter.api.assertThrows
 import java.lang.ref.WeakReference
-import java.util.logging.Logger
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.minutes
 import kotlin.time.Duration.Companion.seconds
@@ -137,13 +136,20 @@ class CoordinationTest {
     }
 
     @Test
-    fun `a failed tryLock as the fence warns`(): Unit = test {
-        val warning = CompletableDeferred<String>()
-        val logger = Logger.getLogger("distkv.usage")
-        logger.setFilter { !warning.complete(it.message) }
-        db.withLock("tried", ttl, manualRenewal = true) { db.put("tried", "1", fence = db.tryLock("tried")) }
-        assertTrue("not fenced" in warning.await())
-        logger.filter = null
+    fun `a failed tryLock as the fence is refused`(): Unit = test {
+        db.withLock("tried", ttl, manualRenewal = true) {
+            val failed = db.tryLock("tried")
+            assertThrows<DistkvException.InvalidArgument> { db.put("tried", "1", fence = failed) }
+            assertThrows<DistkvException.InvalidArgument> { db.delete("tried", fence = failed) }
+        }
+        assertNull(db.get("tried"))
+    }
+
+    @Test
+    fun `a block throws if its lock was lost, but not if it has released it`(): Unit = test {
+        assertThrows<DistkvException.Conflict> { db.withLock("broken", ttl) { db.delete("_locks/broken") } }
+        assertThrows<DistkvException.Conflict> { db.lock("broken", ttl).use { db.delete("_locks/broken") } }
+        assertTrue(db.withLock("broken", ttl) { it.release() })
     }
 
     @Test

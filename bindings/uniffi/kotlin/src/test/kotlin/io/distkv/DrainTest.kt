@@ -27,11 +27,10 @@ class DrainTest {
     fun `a node drains while a hook of the application still uses it`() = assertEquals("1", run("hook"))
 
     @Test
-    fun `the hook drains a node that is ephemeral because of peers`() {
+    fun `the hook drains a node with peers`() {
         val secret = dir.resolve("secret").toFile()
         secret.writeText(runProcess(dir, System.getProperty("distkv.cli"), "secret", "new"))
-        val query = "secret_file=secret&listen=127.0.0.1:0&http_listen=127.0.0.1:0&peers="
-        // The earlier lines warn that there is no archive.
+        val query = "ephemeral=true&secret_file=secret&listen=127.0.0.1:0&http_listen=127.0.0.1:0&peers="
         assertEquals("1", run("hook", query, mapOf("secret_file" to "$secret")).lines().last())
     }
 

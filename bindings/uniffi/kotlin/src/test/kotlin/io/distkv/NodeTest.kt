@@ -50,7 +50,7 @@ class NodeTest {
     @Test
     fun `a node joins, leaves, and takes nothing with it`() = runBlocking {
         Node.start(partitions = 8).use { first ->
-            val second = Node.start(join = listOf(first.address))
+            val second = Node.start(join = listOf(first.address), settings = mapOf("in_memory" to "true"))
             assertEquals(first.cluster, second.cluster)
             second.client().put("written", "there")
             second.leave()

@@ -42,7 +42,9 @@ class SecurityTest {
     fun `peers chooses the address of a node`(): Unit = runBlocking {
         val peers = java.net.ServerSocket(0).use { "127.0.0.1:${it.localPort}" }
         val settings = mapOf("peers" to peers, "http_listen" to "127.0.0.1:0", "secret" to "0123456789abcdef".repeat(2))
-        Node.start(settings = settings).use { assertEquals(peers, it.address) }
+        Node.start(settings = settings + ("in_memory" to "true") + ("ephemeral" to "true")).use {
+            assertEquals(peers, it.address)
+        }
     }
 
     @Test

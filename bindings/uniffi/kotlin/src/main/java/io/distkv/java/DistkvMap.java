@@ -12,6 +12,7 @@ import java.util.AbstractMap;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Iterator;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
@@ -20,6 +21,7 @@ import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.function.UnaryOperator;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /**
@@ -28,7 +30,11 @@ import java.util.stream.Stream;
  * <p>Each operation on one key is atomic across all clients. A function passed to {@code compute}
  * or a similar method runs again after a conflict, so it should have no side effects. Bulk
  * operations are not atomic. Iterators are weakly consistent, and follow the byte order of the
- * encoded keys. A write removes the key's expiry.
+ * encoded keys. A value that a function computes keeps the key's expiry, and other writes remove
+ * it.
+ *
+ * <p>Iterators, {@code size} and bulk operations skip the keys of locks, elections and queues,
+ * unless the prefix starts with {@code _locks/}, {@code _elections/} or {@code _queues/}.
  *
  * <p>Keys and values cannot be null. Methods block and fail like those of {@link DistkvClient}.
  *
@@ -37,12 +43,18 @@ import java.util.stream.Stream;
  *     Objects.deepEquals}
  */
 public final class DistkvMap<K, V> extends AbstractMap<K, V> implements ConcurrentMap<K, V> {
+    private static final ExpiryOptions PERMANENT = new ExpiryOptions();
+    private static final ExpiryOptions KEEP_TTL = new ExpiryOptions().keepTtl(true);
+
     private final DistkvClient client;
     private final byte[] prefix;
     private final Codec<K> keyCodec;
     private final Codec<V> valueCodec;
     private final ReadOptions readOptions;
     private final ScanOptions scanOptions;
+
+    /** The reserved prefixes that this map's prefix covers but does not name. Usually none. */
+    private final List<byte[]> skipped;
 
     /** Creates a view without a network call. The prefix must not be empty. */
     public DistkvMap(DistkvClient client, byte[] prefix, Codec<K> keys, Codec<V> values) {
@@ -70,6 +82,11 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
         this.readOptions =
                 new ReadOptions().consistency(requireNonNull(consistency, "consistency"));
         this.scanOptions = new ScanOptions().consistency(consistency);
+        this.skipped =
+                Stream.of("_locks/", "_elections/", "_queues/")
+                        .map(Codecs.STRING::encode)
+                        .filter(name -> name.length > prefix.length && startsWith(name, prefix))
+                        .collect(Collectors.toList());
     }
 
     /** Creates a view of a text prefix. */
@@ -90,12 +107,18 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     /** Counts the keys, in time proportional to their number. */
     @Override
     public int size() {
-        return (int) Math.min(client.count(prefix, readOptions), Integer.MAX_VALUE);
+        if (skipped.isEmpty()) {
+            return (int) Math.min(client.count(prefix, readOptions), Integer.MAX_VALUE);
+        }
+        try (Stream<Item> items = scan(scanOptions.keysOnly(true))) {
+            return (int) Math.min(items.count(), Integer.MAX_VALUE);
+        }
     }
 
     @Override
     public boolean isEmpty() {
-        try (Stream<Item> items = client.scan(prefix, scanOptions.keysOnly(true).limit(1))) {
+        ScanOptions keys = scanOptions.keysOnly(true);
+        try (Stream<Item> items = scan(skipped.isEmpty() ? keys.limit(1) : keys)) {
             return !items.findAny().isPresent();
         }
     }
@@ -108,7 +131,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public boolean containsValue(Object value) {
         requireNonNull(value, "value");
-        try (Stream<Item> items = client.scan(prefix, scanOptions)) {
+        try (Stream<Item> items = scan(scanOptions)) {
             return items.anyMatch(item -> deepEquals(value, decodeValue(item.getValue())));
         }
     }
@@ -163,14 +186,15 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     public void replaceAll(BiFunction<? super K, ? super V, ? extends V> function) {
         requireNonNull(function, "function");
         for (K key : keySet()) {
-            update(key, Objects::nonNull, old -> requireNonNull(function.apply(key, old), "value"));
+            UnaryOperator<V> change = old -> requireNonNull(function.apply(key, old), "value");
+            update(key, Objects::nonNull, change, KEEP_TTL);
         }
     }
 
     @Override
     public V compute(K key, BiFunction<? super K, ? super V, ? extends V> function) {
         requireNonNull(function, "function");
-        return update(key, old -> true, old -> function.apply(key, old)).after;
+        return update(key, old -> true, old -> function.apply(key, old), KEEP_TTL).after;
     }
 
     @Override
@@ -182,7 +206,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public V computeIfPresent(K key, BiFunction<? super K, ? super V, ? extends V> function) {
         requireNonNull(function, "function");
-        return update(key, Objects::nonNull, old -> function.apply(key, old)).after;
+        return update(key, Objects::nonNull, old -> function.apply(key, old), KEEP_TTL).after;
     }
 
     @Override
@@ -234,8 +258,26 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
         }
     }
 
-    /** Atomically changes a value if it meets a condition. Null stands for an absent key. */
+    private Stream<Item> scan(ScanOptions options) {
+        Stream<Item> items = client.scan(prefix, options);
+        return skipped.isEmpty() ? items : items.filter(item -> !isSkipped(item.getKey()));
+    }
+
+    private boolean isSkipped(byte[] key) {
+        return skipped.stream().anyMatch(name -> startsWith(key, name));
+    }
+
+    private static boolean startsWith(byte[] key, byte[] start) {
+        return key.length >= start.length && Arrays.equals(Arrays.copyOf(key, start.length), start);
+    }
+
     private Update<V> update(Object key, Predicate<V> condition, UnaryOperator<V> change) {
+        return update(key, condition, change, PERMANENT);
+    }
+
+    /** Atomically changes a value if it meets a condition. Null stands for an absent key. */
+    private Update<V> update(
+            Object key, Predicate<V> condition, UnaryOperator<V> change, ExpiryOptions expiry) {
         byte[] stored = encodeKey(key);
         return client.transact(
                 tx -> {
@@ -245,7 +287,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
                     }
                     V after = change.apply(before);
                     if (after != null) {
-                        tx.put(stored, encodeValue(after));
+                        tx.put(stored, encodeValue(after), expiry);
                     } else if (before != null) {
                         tx.delete(stored);
                     }
@@ -256,7 +298,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     /** Deletes the entries that match, except those that have changed since they were tested. */
     private boolean removeMatching(Predicate<Item> filter) {
         boolean removed = false;
-        try (Stream<Item> items = client.scan(prefix)) {
+        try (Stream<Item> items = scan(new ScanOptions())) {
             for (Iterator<Item> matches = items.filter(filter).iterator(); matches.hasNext(); ) {
                 removed |= removeUnchanged(matches.next());
             }
@@ -330,7 +372,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
 
         @Override
         public boolean remove(Object value) {
-            try (Stream<Item> items = client.scan(prefix)) {
+            try (Stream<Item> items = scan(new ScanOptions())) {
                 return items.filter(item -> deepEquals(value, decodeValue(item.getValue())))
                         .anyMatch(DistkvMap.this::removeUnchanged);
             }
@@ -396,7 +438,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
         private Item last;
 
         ScanIterator(ScanOptions options, Function<Item, E> decode) {
-            this.items = client.scan(prefix, options).iterator();
+            this.items = scan(options).iterator();
             this.decode = decode;
         }
 

@@ -3,7 +3,6 @@ package io.distkv.java
 
 import io.distkv.CallFailureHandler
 import io.distkv.DistkvException
-import io.distkv.Handoff
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineDispatcher
 import kotlinx.coroutines.Job
@@ -15,9 +14,6 @@ import kotlin.coroutines.CoroutineContext
 import kotlin.coroutines.startCoroutine
 import kotlin.time.Duration
 
-/** A longer wait is untimed, because released programs recognize a blocked call by the thread state `WAITING`. */
-private const val MAX_TIMED_WAIT_NS = 2_000_000_000L
-
 /** Runs [call] on this thread. An interrupt cancels it and stays set. If the call succeeds anyway, its result is returned. */
 internal fun <T> blocking(call: suspend () -> T): T {
     failIfInterrupted()
@@ -27,30 +23,10 @@ internal fun <T> blocking(call: suspend () -> T): T {
 /** Like [blocking], but cancels the call and returns `null` after [maxWait]. The coroutine timer could die on a full heap. */
 internal fun <T> blockingOrNull(maxWait: Duration, call: suspend () -> T): T? {
     failIfInterrupted()
-    val maxWaitNs = maxWait.inWholeNanoseconds.coerceAtLeast(0)
-    val wakeup = if (maxWaitNs > MAX_TIMED_WAIT_NS) Wakeup().apply { register() } else null
     return try {
-        CallerThread(maxWaitNs).runToEnd(Job(), call)
+        CallerThread(maxWait.inWholeNanoseconds.coerceAtLeast(0)).runToEnd(Job(), call)
     } catch (_: CancellationException) {
         null
-    } finally {
-        wakeup?.unregister()
-    }
-}
-
-/** Wakes the thread that created it every second, so that it can check its time. */
-private class Wakeup : Handoff() {
-    private val caller = Thread.currentThread()
-
-    init {
-        submitted.set(false)
-    }
-
-    override fun dispatch() = run()
-
-    override fun run() {
-        submitted.set(false)
-        LockSupport.unpark(caller)
     }
 }
 
@@ -109,7 +85,6 @@ internal class CallerThread(private var maxWaitNs: Long? = null) : CoroutineDisp
 
     private fun park(job: Job, start: Long) {
         val left = (maxWaitNs ?: return LockSupport.park(this)) - (System.nanoTime() - start)
-        if (left > MAX_TIMED_WAIT_NS) return LockSupport.park(this)
         if (left > 0) return LockSupport.parkNanos(this, left)
         maxWaitNs = null
         job.cancel(null)

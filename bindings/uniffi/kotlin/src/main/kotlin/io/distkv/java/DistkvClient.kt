@@ -582,7 +582,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
         )
     }
 
-    /** Applies changes, atomically per root partition. If some fail, see [DistkvException.failures]. */
+    /** Applies all changes or none. If some fail by partition, see [DistkvException.failures]. */
     @JvmOverloads
     public fun batch(changes: Iterable<Change>, options: BatchOptions = BatchOptions()): List<Changed> = blocking {
         client.batch(changes = changes, byPartition = options.values.byPartition, timeout = options.values.timeout)
@@ -1056,26 +1056,40 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
 
     /** Restores a backup into this cluster, which must never have been written to. */
     @JvmOverloads
-    public fun restore(path: Path, revisionFloor: Long = 0, timeout: Duration? = null): BackupInfo = blocking {
-        client.restore(path = path.toString(), revisionFloor = revisionFloor, timeout = timeout?.toKotlinDuration())
-    }
+    public fun restore(path: Path, revisionFloor: Long = 0, timeout: Duration? = null, keepTokens: Boolean? = null): BackupInfo =
+        blocking {
+            client.restore(
+                path = path.toString(),
+                revisionFloor = revisionFloor,
+                timeout = timeout?.toKotlinDuration(),
+                keepTokens = keepTokens,
+            )
+        }
 
     /** [restore] as a future. */
     @JvmOverloads
-    public fun restoreAsync(path: Path, revisionFloor: Long = 0, timeout: Duration? = null): CompletableFuture<BackupInfo> =
-        future {
-            client.restore(path = path.toString(), revisionFloor = revisionFloor, timeout = timeout?.toKotlinDuration())
-        }
+    public fun restoreAsync(
+        path: Path,
+        revisionFloor: Long = 0,
+        timeout: Duration? = null,
+        keepTokens: Boolean? = null,
+    ): CompletableFuture<BackupInfo> = future {
+        client.restore(
+            path = path.toString(),
+            revisionFloor = revisionFloor,
+            timeout = timeout?.toKotlinDuration(),
+            keepTokens = keepTokens,
+        )
+    }
 
     /**
      * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
      * the new value. An absent key counts as 0.
      *
-     * The key becomes permanent, unless it is given a TTL or set to keep its expiry (feature level 8). A TTL is
-     * set only if the key has no expiry yet, so later increments do not extend it.
+     * By default the key keeps its TTL or lease. A TTL that is given is set only if the key has no expiry yet, so
+     * later increments do not extend it.
      *
-     * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows;
-     * [DistkvException.Unsupported] below feature level 3.
+     * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows.
      */
     @JvmOverloads
     public fun increment(key: ByteArray, by: Long = 1, options: UpdateOptions = UpdateOptions()): Long = blocking {
@@ -1178,8 +1192,9 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
      * deleted. The timeout applies to each page.
      *
-     * An empty prefix deletes every key, and fails with [DistkvException.InvalidArgument] unless `allowAll` is
-     * set. That includes held locks, with a warning.
+     * It leaves the keys of locks, elections and queues, unless the prefix starts with `locks`, `elections` or
+     * `queues`. An empty prefix deletes all other keys, and fails with [DistkvException.InvalidArgument] unless
+     * `allowAll` is set.
      */
     @JvmOverloads
     public fun deletePrefix(prefix: ByteArray, allowAll: Boolean = false, timeout: Duration? = null): Long = blocking {
@@ -1210,8 +1225,8 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
         }
 
     /**
-     * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
-     * atomic. The timeout applies to each page.
+     * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It leaves
+     * those of queues unless the prefix starts with `queues`. It is not atomic. The timeout applies to each page.
      *
      * An empty prefix fails with [DistkvException.InvalidArgument] unless `allowAll` is set.
      */
@@ -1296,8 +1311,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds.
      * For administrators only.
      *
-     * [DistkvException.InvalidArgument] if the prefix has keys, is reserved or overlaps another rule;
-     * [DistkvException.Unsupported] below feature level 9.
+     * [DistkvException.InvalidArgument] if the prefix has keys, is reserved or overlaps another rule.
      */
     @JvmOverloads
     public fun colocate(prefix: ByteArray, segments: Int = 1, timeout: Duration? = null): Unit = blocking {
@@ -1340,8 +1354,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
      * created.
      *
-     * [DistkvException.InvalidArgument] for a name that is empty, has a "/" or more than 200 bytes;
-     * [DistkvException.Unsupported] below feature level 9.
+     * [DistkvException.InvalidArgument] for a name that is empty, has a "/" or more than 200 bytes.
      */
     @JvmOverloads
     public fun enqueue(queue: ByteArray, value: ByteArray, delay: Duration = Duration.ZERO, timeout: Duration? = null): String =
@@ -1820,11 +1833,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
         client.members()
     }
 
-    /**
-     * Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
-     *
-     * [DistkvException.Unsupported] if that node is too old to report them.
-     */
+    /** Returns the replicas and leaders per node and the moves in progress, as the responding node sees them. */
     public fun ring(): io.distkv.Ring = blocking {
         client.ring()
     }
@@ -1839,7 +1848,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * nothing. The first added node is called "new-1".
      *
      * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] for a weight out of range,
-     * or if no node would remain; [DistkvException.Unsupported] if the responding node is too old.
+     * or if no node would remain.
      */
     @JvmOverloads
     public fun plan(options: PlanOptions = PlanOptions()): io.distkv.Plan = blocking {
@@ -1903,7 +1912,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
      * Does nothing if it is not leaving.
      *
-     * [DistkvException.NotFound] if it has already left; [DistkvException.Unsupported] below feature level 11.
+     * [DistkvException.NotFound] if it has already left.
      */
     @JvmOverloads
     public fun cancelLeave(node: String, timeout: Duration? = null): Unit = blocking {
@@ -2107,8 +2116,6 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     /**
      * Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
      * stage is "waiting", "copying" or "finishing".
-     *
-     * [DistkvException.Unsupported] if the responding node is too old to split.
      */
     @JvmOverloads
     public fun scaling(timeout: Duration? = null): io.distkv.ScalingStatus = blocking {
@@ -2126,8 +2133,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
      * `ring()` shows progress.
      *
-     * [DistkvException.InvalidArgument] for a setting out of range; [DistkvException.Unsupported] below feature
-     * level 6.
+     * [DistkvException.InvalidArgument] for a setting out of range.
      */
     @JvmOverloads
     public fun rescale(options: RescaleOptions = RescaleOptions()): io.distkv.Scaling = blocking {
@@ -2155,7 +2161,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * if the partition has split already. Partitions cannot be merged.
      *
      * [DistkvException.NotFound] if there is no such partition; [DistkvException.InvalidArgument] if it cannot be
-     * split further; [DistkvException.Unsupported] below feature level 6.
+     * split further.
      */
     @JvmOverloads
     public fun split(partition: Int, timeout: Duration? = null): Unit = blocking {
@@ -2204,9 +2210,8 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
      * letters, digits and "-_.@:".
      *
      * All changes to users, roles and tokens fail with [DistkvException.PermissionDenied] unless the caller is an
-     * administrator, with [DistkvException.InvalidArgument] for a malformed or built-in name, with
-     * [DistkvException.TooLarge] at the limit of the policy's size, and with [DistkvException.Unsupported] before
-     * an upgrade is finalized.
+     * administrator, with [DistkvException.InvalidArgument] for a malformed or built-in name, and with
+     * [DistkvException.TooLarge] at the limit of the policy's size.
      */
     @JvmOverloads
     public fun addUser(user: String, timeout: Duration? = null): Unit = blocking {

@@ -71,16 +71,19 @@ public class DistkvJob internal constructor(@get:JvmSynthetic internal val job: 
         null
     }
 
-    /** Returns the job to its queue, or after its last attempt to the dead-letter list. Like [ack]. */
+    /**
+     * Returns the job to its queue after [delay], by default the claim's backoff. After its last attempt it goes
+     * to the dead-letter list instead. Like [ack].
+     */
     @JvmOverloads
-    public fun retry(delay: Duration = Duration.ZERO): Unit = uninterruptibly {
-        job.retry(delay = delay.toKotlinDuration())
+    public fun retry(delay: Duration? = null): Unit = uninterruptibly {
+        job.retry(delay = delay?.toKotlinDuration())
     }
 
     /** [retry] as a future. */
     @JvmOverloads
-    public fun retryAsync(delay: Duration = Duration.ZERO): CompletableFuture<Void?> = pending.start {
-        job.retry(delay = delay.toKotlinDuration())
+    public fun retryAsync(delay: Duration? = null): CompletableFuture<Void?> = pending.start {
+        job.retry(delay = delay?.toKotlinDuration())
         null
     }
 

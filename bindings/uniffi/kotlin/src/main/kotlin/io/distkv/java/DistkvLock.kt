@@ -15,10 +15,8 @@ public class DistkvLock internal constructor(private val lock: Lock) : AutoClose
     /** Whether the lock may have expired or was released. */
     public val isLost: Boolean get() = lock.isLost
 
-    /** Like [release]. */
-    override fun close() {
-        release()
-    }
+    /** Like [release], but throws [io.distkv.DistkvException.Conflict] if the lock was lost before its release. */
+    override fun close(): Unit = uninterruptibly { lock.leave() }
 
     override fun toString(): String = lock.toString()
 

@@ -136,6 +136,7 @@ public class DistkvNode internal constructor(private val node: Node) : AutoClose
                 partitions = options.values.partitions,
                 replicationFactor = options.values.replicationFactor,
                 revisionFloor = options.values.revisionFloor,
+                keepTokens = options.values.keepTokens,
             )
         }
 
@@ -153,6 +154,7 @@ public class DistkvNode internal constructor(private val node: Node) : AutoClose
                 partitions = options.values.partitions,
                 replicationFactor = options.values.replicationFactor,
                 revisionFloor = options.values.revisionFloor,
+                keepTokens = options.values.keepTokens,
             )
         }
 

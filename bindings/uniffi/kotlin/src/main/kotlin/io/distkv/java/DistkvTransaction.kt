@@ -1,5 +1,6 @@
 package io.distkv.java
 
+import io.distkv.DistkvException
 import io.distkv.Fence
 import io.distkv.Transaction
 import io.distkv.expiry
@@ -7,15 +8,34 @@ import io.distkv.utf8
 import java.time.Duration
 import java.util.AbstractMap.SimpleImmutableEntry
 import java.util.concurrent.CompletableFuture
+import java.util.concurrent.ConcurrentHashMap
 import kotlin.time.toKotlinDuration
 
 /** One attempt of [DistkvClient.transact]. It is thread-safe. Writes are buffered without blocking, and reads see them. */
 public class DistkvTransaction internal constructor(private val transaction: Transaction) {
     private val pending = PendingCalls()
+    private val reads: MutableSet<CompletableFuture<*>> = ConcurrentHashMap.newKeySet()
 
     /** Runs [body], then waits for its increments, so that the commit has all of them. */
     @JvmSynthetic
-    internal suspend fun <T> execute(body: suspend (DistkvTransaction) -> T): T = body(this).also { pending.join() }
+    internal suspend fun <T> execute(body: suspend (DistkvTransaction) -> T): T {
+        val result = body(this)
+        // The writes of a stage that depends on such a read would miss the commit.
+        if (reads.any { !it.isDone }) {
+            throw DistkvException.InvalidArgument(
+                "the transaction's function ended before one of its reads, so nothing was committed; wait for every future",
+            )
+        }
+        pending.join()
+        return result
+    }
+
+    private fun <T> reading(call: suspend () -> T): CompletableFuture<T> {
+        val read = future(call)
+        reads.add(read)
+        read.whenComplete { _, _ -> reads.remove(read) }
+        return read
+    }
 
     /** Buffers a put until the commit. */
     @JvmOverloads
@@ -71,7 +91,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [get] as a future. */
-    public fun getAsync(key: ByteArray): CompletableFuture<ByteArray?> = future {
+    public fun getAsync(key: ByteArray): CompletableFuture<ByteArray?> = reading {
         transaction.get(key = key)
     }
 
@@ -81,7 +101,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [get] as a future. */
-    public fun getAsync(key: String): CompletableFuture<ByteArray?> = future {
+    public fun getAsync(key: String): CompletableFuture<ByteArray?> = reading {
         transaction.get(key = key.utf8())
     }
 
@@ -91,7 +111,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [getString] as a future. */
-    public fun getStringAsync(key: ByteArray): CompletableFuture<String?> = future {
+    public fun getStringAsync(key: ByteArray): CompletableFuture<String?> = reading {
         transaction.get(key = key)?.text()
     }
 
@@ -101,7 +121,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [getString] as a future. */
-    public fun getStringAsync(key: String): CompletableFuture<String?> = future {
+    public fun getStringAsync(key: String): CompletableFuture<String?> = reading {
         transaction.get(key = key.utf8())?.text()
     }
 
@@ -111,7 +131,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [getMany] as a future. */
-    public fun getManyAsync(keys: Collection<String>): CompletableFuture<List<ByteArray?>> = future {
+    public fun getManyAsync(keys: Collection<String>): CompletableFuture<List<ByteArray?>> = reading {
         transaction.getMany(keys = keys)
     }
 
@@ -121,7 +141,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     }
 
     /** [getMany] as a future. */
-    public fun getManyAsync(keys: Iterable<ByteArray>): CompletableFuture<List<ByteArray?>> = future {
+    public fun getManyAsync(keys: Iterable<ByteArray>): CompletableFuture<List<ByteArray?>> = reading {
         transaction.getMany(keys = keys)
     }
 
@@ -143,7 +163,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     public fun scanAsync(
         prefix: ByteArray,
         options: RangeOptions = RangeOptions(),
-    ): CompletableFuture<List<Map.Entry<ByteArray, ByteArray>>> = future {
+    ): CompletableFuture<List<Map.Entry<ByteArray, ByteArray>>> = reading {
         transaction.scan(
             prefix = prefix,
             start = options.values.start,
@@ -172,7 +192,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     public fun scanAsync(
         prefix: String,
         options: RangeOptions = RangeOptions(),
-    ): CompletableFuture<List<Map.Entry<ByteArray, ByteArray>>> = future {
+    ): CompletableFuture<List<Map.Entry<ByteArray, ByteArray>>> = reading {
         transaction.scan(
             prefix = prefix.utf8(),
             start = options.values.start,

@@ -3,6 +3,7 @@ package io.distkv.java
 
 import io.distkv.Client
 import io.distkv.Consistency
+import io.distkv.DEFAULT_BACKOFF
 import io.distkv.DEFAULT_CLAIM_TTL
 import io.distkv.DEFAULT_MAX_ATTEMPTS
 import io.distkv.DEFAULT_TTL
@@ -79,7 +80,7 @@ public class ClaimOptions private constructor(@get:JvmSynthetic internal val val
         val ttl: Duration = DEFAULT_CLAIM_TTL,
         val maxAttempts: Int = DEFAULT_MAX_ATTEMPTS,
         val manualRenewal: Boolean = false,
-        val backoff: Duration = Duration.ZERO,
+        val backoff: Duration = DEFAULT_BACKOFF,
         val maxBackoff: Duration? = null,
     )
 }
@@ -360,7 +361,14 @@ public class RestoreOptions private constructor(@get:JvmSynthetic internal val v
 
     public fun revisionFloor(value: Long): RestoreOptions = RestoreOptions(values.copy(revisionFloor = value))
 
-    internal data class Values(val partitions: Int? = null, val replicationFactor: Int? = null, val revisionFloor: Long = 0)
+    public fun keepTokens(value: Boolean): RestoreOptions = RestoreOptions(values.copy(keepTokens = value))
+
+    internal data class Values(
+        val partitions: Int? = null,
+        val replicationFactor: Int? = null,
+        val revisionFloor: Long = 0,
+        val keepTokens: Boolean? = null,
+    )
 }
 
 /** Immutable options of `scan`. Each method returns a changed copy. */

@@ -15,6 +15,7 @@ import org.junit.jupiter.api.io.TempDir;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.EnumSet;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -41,7 +42,8 @@ class CancellationTest extends NodeFixture {
                         });
         Thread thread = new Thread(task);
         thread.start();
-        eventually(() -> thread.getState() == Thread.State.WAITING || task.isDone());
+        var blocked = EnumSet.of(Thread.State.WAITING, Thread.State.TIMED_WAITING);
+        eventually(() -> blocked.contains(thread.getState()) || task.isDone());
         thread.interrupt();
         assertTrue(task.get(), "the interrupt status was lost");
     }
@@ -124,7 +126,9 @@ class CancellationTest extends NodeFixture {
         assertNull(db.get("unwritten"));
         assertNull(db.get("leased"));
         assertTrue(db.tryLock("closing").release());
-        assertEquals(1, db.queueStats("closing").getReady());
+        // The job is back in its queue, and is delayed until its backoff has passed.
+        var stats = db.queueStats("closing");
+        assertEquals(1, stats.getReady() + stats.getDelayed());
     }
 
     @Test
@@ -175,7 +179,7 @@ class CancellationTest extends NodeFixture {
     void aCancelledCallLeaksNoJob() throws Exception {
         DistkvQueue queue = db.queue("raced");
         queue.put("v");
-        var options = new ClaimOptions().maxAttempts(1000).maxWait(MINUTE);
+        var options = new ClaimOptions().maxAttempts(1000).maxWait(MINUTE).backoff(Duration.ZERO);
         race(
                 RACES,
                 () -> queue.claim(options),

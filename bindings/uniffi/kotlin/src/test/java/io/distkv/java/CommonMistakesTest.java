@@ -26,6 +26,34 @@ class CommonMistakesTest extends NodeFixture {
     }
 
     @Test
+    void aReadThatNobodyAwaitedPreventsTheCommit() {
+        int refused = 0;
+        // A read may end in time, and then the transaction commits.
+        for (int n = 0; n < 30; n++) {
+            String key = "unawaited/" + n;
+            try {
+                db.runTransaction(
+                        tx -> {
+                            tx.put(key, "v");
+                            tx.getAsync("other");
+                        });
+            } catch (DistkvException.InvalidArgument error) {
+                refused++;
+            }
+        }
+        assertTrue(refused > 0);
+        assertEquals(30L - refused, db.count("unawaited/"));
+    }
+
+    @Test
+    void closingALostLockThrows() {
+        var lock = db.lock("broken");
+        db.delete("_locks/broken");
+        assertThrows(DistkvException.Conflict.class, lock::close);
+        lock.close();
+    }
+
+    @Test
     void closingAJobWaitsForItsAcknowledgement() {
         var queue = db.queue("jobs");
         for (int n = 0; n < 30; n++) {

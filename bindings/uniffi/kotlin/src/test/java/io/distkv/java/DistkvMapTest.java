@@ -2,6 +2,8 @@ package io.distkv.java;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -23,6 +25,7 @@ import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 
+import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -38,6 +41,36 @@ class DistkvMapTest extends NodeFixture {
 
     private <V> ConcurrentMap<String, V> newMap(Codec<V> values) {
         return new DistkvMap<>(db, "map" + maps++ + "/", Codecs.STRING, values);
+    }
+
+    @Test
+    void aComputedValueKeepsItsExpiry() {
+        var counters = new DistkvMap<>(db, "expiring/", Codecs.STRING, Codecs.LONG);
+        db.put("expiring/n", "1", new PutOptions().ttl(Duration.ofHours(1)));
+        counters.merge("n", 1L, Long::sum);
+        counters.computeIfPresent("n", (key, old) -> old + 1);
+        counters.replaceAll((key, old) -> old + 1);
+        assertEquals("4", db.getString("expiring/n"));
+        assertNotNull(db.ttl("expiring/n").getRemaining());
+        counters.put("n", 0L);
+        assertNull(db.ttl("expiring/n").getRemaining());
+    }
+
+    @Test
+    void locksAndJobsAreSkippedUnlessThePrefixNamesThem() {
+        var map = new DistkvMap<>(db, "_", Codecs.STRING, Codecs.BYTES);
+        db.queue("skipped").put("job");
+        try (var lock = db.lock("skipped")) {
+            db.put("_own", "1");
+            assertEquals(List.of("own"), List.copyOf(map.keySet()));
+            assertEquals(1, map.size());
+            assertTrue(map.values().removeIf(value -> true));
+            map.clear();
+            assertTrue(map.isEmpty());
+            assertEquals(1, db.queue("skipped").stats().getReady());
+            assertEquals(1, new DistkvMap<>(db, "_locks/", Codecs.STRING, Codecs.BYTES).size());
+            lock.renew();
+        }
     }
 
     private final class Generator extends TestStringMapGenerator {

@@ -84,7 +84,10 @@ class KeyValueTest extends NodeFixture {
         var error =
                 assertThrows(
                         NotFound.class,
-                        () -> db.putMany(entries, new PutManyOptions().lease(lease)));
+                        () ->
+                                db.putMany(
+                                        entries,
+                                        new PutManyOptions().lease(lease).byPartition(true)));
         assertEquals(Arrays.asList(null, null), error.getResults());
         assertInstanceOf(NotFound.class, error.getFailures().get(1));
     }

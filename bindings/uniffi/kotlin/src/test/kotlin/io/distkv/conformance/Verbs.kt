@@ -28,6 +28,9 @@ import kotlin.time.Duration.Companion.milliseconds
 
 /** Where Kotlin has other names than the core. */
 private val VERBS = mapOf("open" to "start", "get" to "getEntry", "departed" to "awaitDeparture")
+
+/** The arguments of `open` that have no parameter of their own. */
+private val NAMED_SETTINGS = setOf("ephemeral", "in_memory")
 private val ARGUMENTS = mapOf("with" to "withNodes", "without" to "withoutNodes", "start.timeout" to "startTimeout")
 
 /**
@@ -36,13 +39,16 @@ private val ARGUMENTS = mapOf("with" to "withNodes", "without" to "withoutNodes"
  */
 suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any? {
     if (handle is Client && verb == "transact") return transact(handle, arguments)
-    arguments["ephemeral"]?.let { return begin(handle, verb, arguments - "ephemeral" + ("settings" to mapOf("ephemeral" to "$it"))) }
+    val named = arguments.filterKeys { key -> key in NAMED_SETTINGS }
+    if (named.isNotEmpty()) {
+        val settings = named.mapValues { entry -> entry.value.toString() }
+        return begin(handle, verb, arguments - NAMED_SETTINGS + ("settings" to settings))
+    }
     val name = VERBS[verb] ?: camel(verb)
     handle::class.memberProperties.find { it.name == name }?.let { return it.getter.call(handle) }
     // Of several, the one that takes only bytes: text becomes that here. Of those, the shortest with all the arguments.
     val passed = arguments.keys.map { camel(it.removeSuffix("_ms")) }
     val method = handle::class.memberFunctions.filter { it.name == name }
-        .filter { method -> method.annotations.none { it is Deprecated } }
         .minWithOrNull(
             compareBy(
                 { method -> method.valueParameters.count { it.name != "label" && "String" in it.type.toString() } },

@@ -1,0 +1,163 @@
+//! The read set and write set of one transaction attempt.
+//!
+//! The first read of a key or range fixes what the attempt sees there. The commit checks exactly that.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use kvcore_types::expiry::Expiry;
+use kvcore_types::transaction::{Check, Part, within};
+use kvcore_types::{Change, Result, Revision, limits};
+
+/// A key's value and revision; `None` if it is absent.
+pub(super) type Read = Option<(Bytes, Revision)>;
+
+/// An inclusive start and an exclusive end.
+pub(super) type Range = (Bytes, Option<Bytes>);
+
+#[derive(Clone, Default)]
+pub(super) struct Buffer {
+    pub(super) reads: BTreeMap<Bytes, Read>,
+    /// Scanned ranges, disjoint. Each key that was present in them is in `reads`.
+    pub(super) ranges: Vec<Range>,
+    /// `None` deletes.
+    writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// Only for writes that have an expiry.
+    expiries: BTreeMap<Bytes, Expiry>,
+    /// Bytes of the keys and values in `reads`, and the weight of `writes`.
+    pub(super) read_bytes: usize,
+    write_bytes: usize,
+}
+
+fn in_range<'a, V>(
+    map: &'a BTreeMap<Bytes, V>,
+    (start, end): &'a Range,
+) -> impl Iterator<Item = (&'a Bytes, &'a V)> {
+    let from = map.range::<Bytes, _>((Bound::Included(start), Bound::Unbounded));
+    from.take_while(|(key, _)| within(key, start, end.as_deref()))
+}
+
+impl Buffer {
+    /// The value that the attempt sees, if that is known without a read.
+    pub(super) fn lookup(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.writes.get(key).cloned().or_else(|| self.already_read(key))
+    }
+
+    fn already_read(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        match self.reads.get(key) {
+            Some(read) => Some(read.as_ref().map(|(value, _)| value.clone())),
+            None => {
+                let scanned = |(start, end): &Range| within(key, start, end.as_deref());
+                self.ranges.iter().any(scanned).then_some(None)
+            }
+        }
+    }
+
+    /// Records reads, except of keys that were read or scanned before. Over a limit it records nothing.
+    pub(super) fn record(&mut self, mut reads: Vec<(Bytes, Read)>) -> Result<()> {
+        reads.retain(|(key, _)| self.already_read(key).is_none());
+        let size = |(key, read): &(Bytes, Read)| {
+            key.len() + read.as_ref().map_or(0, |stored| stored.0.len())
+        };
+        let bytes = self.read_bytes + reads.iter().map(size).sum::<usize>();
+        limits::check_transaction_reads(self.reads.len() + reads.len(), bytes)?;
+        self.read_bytes = bytes;
+        self.reads.extend(reads);
+        Ok(())
+    }
+
+    /// Records a scan that returned all the pairs of a range.
+    pub(super) fn record_range(&mut self, range: &Range, pairs: Vec<(Bytes, Read)>) -> Result<()> {
+        let touches = |(start, end): &Range| {
+            end.as_ref().is_none_or(|end| *end >= range.0)
+                && range.1.as_ref().is_none_or(|end| end >= start)
+        };
+        limits::check_transaction_ranges(
+            1 + self.ranges.iter().filter(|known| !touches(known)).count(),
+        )?;
+        self.record(pairs)?;
+        let merged =
+            self.ranges.extract_if(.., |known| touches(known)).fold(range.clone(), |a, b| {
+                (a.0.min(b.0), a.1.zip(b.1).map(|(one, other)| one.max(other)))
+            });
+        self.ranges.push(merged);
+        Ok(())
+    }
+
+    /// The pairs that the attempt sees in a scanned range.
+    pub(super) fn visible(&self, range: &Range) -> Vec<(Bytes, Bytes)> {
+        let read = in_range(&self.reads, range)
+            .map(|(key, read)| (key, read.as_ref().map(|stored| &stored.0)));
+        let mut values: BTreeMap<_, _> = read.collect();
+        values.extend(in_range(&self.writes, range).map(|(key, value)| (key, value.as_ref())));
+        values.into_iter().filter_map(|(key, value)| Some((key.clone(), value?.clone()))).collect()
+    }
+
+    /// The number of keys in a range that the attempt has deleted.
+    pub(super) fn deleted_in(&self, range: &Range) -> usize {
+        in_range(&self.writes, range).filter(|(_, value)| value.is_none()).count()
+    }
+
+    pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>, expiry: Expiry) -> Result<()> {
+        let weight = |value: &Option<Bytes>| change(&key, value.as_ref()).weight();
+        let replaced = self.writes.get(&key).map(weight);
+        let bytes = self.write_bytes - replaced.unwrap_or(0) + weight(&value);
+        limits::check_transaction_writes(
+            self.writes.len() + usize::from(replaced.is_none()),
+            bytes,
+        )?;
+        self.write_bytes = bytes;
+        let earlier = replaced.map(|_| self.expiries.get(&key).copied().unwrap_or_default());
+        let expiry = earlier.map_or(expiry, |earlier| expiry.following(earlier));
+        match expiry {
+            Expiry::Never => self.expiries.remove(&key),
+            _ => self.expiries.insert(key.clone(), expiry),
+        };
+        self.writes.insert(key, value);
+        Ok(())
+    }
+
+    /// The checks for all reads, and the writes.
+    pub(super) fn part(&self) -> Part {
+        let revision = |read: &Read| read.as_ref().map_or(0, |(_, revision)| *revision);
+        let keys =
+            self.reads.iter().map(|(key, read)| Check::revision(key.clone(), revision(read)));
+        let ranges =
+            self.ranges.iter().map(|(start, end)| Check::range(start.clone(), end.clone()));
+        let writes = self.writes.iter().map(|(key, value)| change(key, value.as_ref()));
+        let expiries =
+            self.writes.keys().map(|key| self.expiries.get(key).copied().unwrap_or_default());
+        Part { expiries: expiries.collect(), ..Part::new(keys.chain(ranges), writes.collect()) }
+    }
+}
+
+fn change(key: &Bytes, value: Option<&Bytes>) -> Change {
+    match value {
+        Some(value) => Change::Put { key: key.clone(), value: value.clone() },
+        None => Change::Delete { key: key.clone() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair(key: &'static str, revision: Revision) -> (Bytes, Read) {
+        (key.into(), Some((revision.to_string().into(), revision)))
+    }
+
+    #[test]
+    fn a_second_scan_cannot_add_keys_to_a_range_that_was_scanned() {
+        let mut buffer = Buffer::default();
+        buffer.record_range(&("a".into(), Some("c".into())), vec![pair("a", 1)]).unwrap();
+        let wider = ("a".into(), Some("e".into()));
+        buffer.record_range(&wider, vec![pair("a", 5), pair("b", 6), pair("d", 7)]).unwrap();
+        assert_eq!(buffer.visible(&wider), [("a".into(), "1".into()), ("d".into(), "7".into())]);
+        assert_eq!(buffer.lookup(b"b"), Some(None));
+        assert_eq!(buffer.lookup(b"e"), None);
+        let checks =
+            [Check::revision("a", 1), Check::revision("d", 7), Check::range("a", wider.1.clone())];
+        assert_eq!(buffer.part(), Part::new(checks, Vec::new()));
+    }
+}

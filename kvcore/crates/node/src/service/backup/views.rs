@@ -1,0 +1,193 @@
+//! The steps of a backup at a node that holds views.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use kvcore_archive::backup::{Block, Totals};
+use kvcore_rpc::convert;
+use kvcore_rpc::message::{self, BackupReply, Mark, Marks, backup::Step};
+use kvcore_state::partition::{Export, Summary};
+use kvcore_types::transaction::AttemptId;
+use kvcore_types::{Error, Kind, NodeId, Result};
+use tokio::time::Instant;
+
+use crate::context::ClusterView;
+use crate::host::Host;
+use crate::pinned_views::{PinnedViews, lost};
+use crate::service::forwarding;
+use crate::service::replica_checks::{checked_partition, handle_read_error};
+
+/// Maximum time that a backup may pause writes.
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(2);
+
+/// Reads the block of a view that begins at a key, and where the next one begins.
+type ReadBlock = fn(&Export, &[u8]) -> Result<(Block, Option<Bytes>)>;
+
+/// Runs a step on the request's target node.
+pub(super) fn send<'a>(
+    cluster: &'a ClusterView,
+    host: &'a Host,
+    backups: &'a PinnedViews,
+    request: message::Backup,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<BackupReply>> {
+    let cut = request.cut;
+    let node = NodeId(request.node);
+    let sent = async move {
+        if node != cluster.node {
+            if !cluster.state().members.contains_key(&node) {
+                return Err(lost());
+            }
+            let reply = cluster.pool.node(node).call(request.into(), timeout).await;
+            return reply.map_err(forwarding::closed_to_unavailable)?.try_into();
+        }
+        match convert::required(request.step, "step")? {
+            Step::Read(args) => {
+                return read(cluster, host, backups, cut, args, Export::block).await;
+            }
+            Step::ReadChanges(args) => {
+                return read(cluster, host, backups, cut, args, Export::changed_block).await;
+            }
+            Step::Select(since) => return select(host, backups, cut, since).await,
+            Step::Inspect(since) => return Ok(inspect(host, since)),
+            Step::Archived(until) => forget_changes(host, until).await?,
+            Step::Confirm(_) => return confirm(backups, cut).await,
+            Step::Pin(args) => pin(cluster, host, backups, cut, args).await?,
+            Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
+            Step::Keep(true) => backups.with(cut, |_| ())?,
+            Step::Keep(false) => backups.release(cut),
+            Step::Begin(_) => return Err(Error::internal("a begin cannot be forwarded")),
+        }
+        Ok(BackupReply::default())
+    };
+    async move {
+        let timed_out =
+            |_| Err(Error::new(Kind::Timeout, "timed out waiting for a step of the backup"));
+        let reply = tokio::time::timeout(timeout, sent).await.unwrap_or_else(timed_out);
+        reply.map_err(|error| error.with("node", node))
+    }
+    .boxed()
+}
+
+async fn pin(
+    cluster: &ClusterView,
+    host: &Host,
+    backups: &PinnedViews,
+    cut: u64,
+    args: message::PinViews,
+) -> Result<()> {
+    let until = Instant::now() + Duration::from_millis(args.pause_ms.into()).min(MAX_PAUSE);
+    backups.open(cut)?;
+    let mut pinning = FuturesUnordered::new();
+    for number in args.partitions {
+        let partition = checked_partition(cluster.state().layout()?, number, std::iter::empty())?;
+        pinning.push(host.replica(partition).ok_or_else(lost)?.pin(until));
+    }
+    while let Some(pinned) = pinning.next().await {
+        let pinned = pinned?;
+        backups.with(cut, |views| views.pinned.push(pinned))?;
+    }
+    Ok(())
+}
+
+async fn confirm(backups: &PinnedViews, cut: u64) -> Result<BackupReply> {
+    let pinned = backups.with(cut, |views| std::mem::take(&mut views.pinned))?;
+    let mut confirming: FuturesUnordered<_> =
+        pinned.into_iter().map(|view| view.confirm()).collect();
+    let mut summaries = Vec::<Summary>::new();
+    while let Some(confirmed) = confirming.next().await {
+        let (export, summary) = confirmed?;
+        backups.with(cut, |views| views.confirmed.push(export))?;
+        summaries.push(summary);
+    }
+    let summaries = postcard::to_stdvec(&summaries).map_err(malformed)?.into();
+    Ok(BackupReply { summaries, ..BackupReply::default() })
+}
+
+async fn resolve(host: &Host, backups: &PinnedViews, cut: u64, commits: Bytes) -> Result<()> {
+    let commits: Vec<AttemptId> = postcard::from_bytes(&commits).map_err(malformed)?;
+    let views = backups.with(cut, |views| std::mem::take(&mut views.confirmed))?;
+    let resolve = move || views.into_iter().map(|view| view.resolved(&commits)).collect();
+    let resolved = host.reads.lookups.read(resolve).await?;
+    backups.with(cut, |views| views.confirmed = resolved)
+}
+
+async fn select(host: &Host, backups: &PinnedViews, cut: u64, since: Marks) -> Result<BackupReply> {
+    let mut views = backups.with(cut, |views| views.confirmed.clone())?;
+    let selecting = host.reads.scans.read(move || {
+        let mark = |view: &mut Export| {
+            let partition = view.partition().0.into();
+            let (index, elapsed) = view.position()?;
+            let earlier =
+                since.marks.iter().find(|mark| mark.partition == partition && mark.index <= index);
+            let changed =
+                earlier.and_then(|mark| view.select_changes(mark.index)).map(|keys| keys as u64);
+            Ok(Mark { partition, index, elapsed, changed })
+        };
+        Ok((views.iter_mut().map(mark).collect::<Result<_>>()?, views))
+    });
+    let (marks, selected) = selecting.await?;
+    backups.with(cut, |views| views.confirmed = selected)?;
+    Ok(BackupReply { marks, ..BackupReply::default() })
+}
+
+fn inspect(host: &Host, since: Marks) -> BackupReply {
+    let unchanged = since.marks.into_iter().filter_map(|mark| {
+        let replica = host.replica(convert::partition_id(mark.partition))?;
+        Some(Mark { elapsed: replica.elapsed_if_unchanged(mark.index)?, ..mark })
+    });
+    BackupReply { marks: unchanged.collect(), ..BackupReply::default() }
+}
+
+async fn forget_changes(host: &Host, until: Marks) -> Result<()> {
+    let replica =
+        |mark: Mark| Some((host.replica(convert::partition_id(mark.partition))?, mark.index));
+    let replicas = Vec::from_iter(until.marks.into_iter().filter_map(replica));
+    let forget = move || {
+        replicas.iter().for_each(|(replica, index)| replica.forget_changes(*index));
+        Ok(())
+    };
+    host.reads.scans.read(forget).await
+}
+
+async fn read(
+    cluster: &ClusterView,
+    host: &Host,
+    backups: &PinnedViews,
+    cut: u64,
+    args: message::ReadBlock,
+    block: ReadBlock,
+) -> Result<BackupReply> {
+    let partition =
+        checked_partition(cluster.state().layout()?, args.partition, std::iter::empty())?;
+    let view = backups.with(cut, |views| {
+        views.confirmed.iter().find(|view| view.partition() == partition).cloned()
+    })?;
+    let view = view.ok_or_else(lost)?;
+    let view = if args.with_locks { view.with_locks() } else { view };
+    let replica = host.replica(partition).filter(|replica| view.is_of(replica.id()));
+    let read = host.reads.scans.read(move || block(&view, &args.start)).await;
+    let (block, next) = read.map_err(|error| {
+        backups.release(cut);
+        let Some(replica) = replica else { return lost().because(error) };
+        // If another replica can take over, the client's retry finds the view lost and starts over.
+        replica.group().report_corruption(&error);
+        handle_read_error(cluster, host, &replica, error)
+    })?;
+    let Totals { keys, bytes, omitted } = block.totals;
+    Ok(BackupReply {
+        block: block.compressed,
+        keys,
+        bytes,
+        omitted,
+        next,
+        ..BackupReply::default()
+    })
+}
+
+pub(super) fn malformed(error: postcard::Error) -> Error {
+    Error::invalid_argument("a step of the backup is malformed").because(error)
+}

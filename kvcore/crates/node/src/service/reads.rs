@@ -1,0 +1,191 @@
+//! Serves a read from a replica on this node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvcore_rpc::convert;
+use kvcore_rpc::message::coordinate::Step;
+use kvcore_rpc::message::{self, execute, executed};
+use kvcore_state::partition::{Pair, ReadView, Replica, Span, Value};
+use kvcore_types::{Consistency, Error, Freshness, MemoryPermit, Result, limits};
+
+use super::coordination;
+use super::replica_checks::{check_absent, handle_read_error};
+use crate::context::KvService;
+
+/// Maximum total size of the values in a multi-key response. The first value may exceed it.
+pub(super) const VALUES_BYTES: usize = 4 * 1024 * 1024;
+
+/// Reads from a replica, if it can provide the requested freshness.
+pub(super) async fn read(
+    service: &KvService,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    freshness: Freshness,
+    permit: &MemoryPermit,
+) -> Result<message::Executed> {
+    let read_error = |error| handle_read_error(&service.cluster, &service.host, replica, error);
+    let to_cache = match &execute.operation {
+        _ if execute.cache_lease == 0 => None,
+        Some(execute::Operation::Get(get)) => Some(std::slice::from_ref(&get.key)),
+        Some(execute::Operation::GetMany(many)) => Some(&many.keys[..]),
+        _ => None,
+    };
+    // Registered before the read, so that no write can come between the two without invalidating the value.
+    let to_cache = to_cache.map(|keys| (keys, replica.register_cached(execute.cache_lease, keys)));
+    let result =
+        find(service, replica, execute, freshness.consistency, permit).await.map_err(read_error)?;
+    let mut cache_us = Vec::new();
+    if let Some((keys, registered)) = to_cache {
+        let times = Box::pin(replica.cache_times(keys, result.values(), &registered));
+        cache_us = times.await.map_err(read_error)?;
+    }
+    replica.check_restored()?;
+    let shows_absence = matches!(result, executed::Result::Page(_))
+        || result.values().iter().any(|value| !value.found);
+    let mut executed = message::Executed { cache_us, ..service.cluster.executed(Some(result)) };
+    if shows_absence && !freshness.anywhere() {
+        executed.deletion_counts.push(deletion_count(replica));
+    }
+    Ok(executed)
+}
+
+/// The counter with which a transaction validates that keys are still absent.
+pub(super) fn deletion_count(leader: &Replica) -> message::DeletionCount {
+    message::DeletionCount {
+        partition: leader.partition().0.into(),
+        count: leader.deletion_count(),
+    }
+}
+
+async fn find(
+    service: &KvService,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    wanted: Consistency,
+    permit: &MemoryPermit,
+) -> Result<executed::Result> {
+    match &execute.operation {
+        Some(execute::Operation::Get(get)) => {
+            let (found, achieved) = replica.read(&get.key, wanted).await?;
+            check_absent(replica, found.is_none().then_some(&get.key), achieved)?;
+            Ok(executed::Result::Value(value(found, achieved)))
+        }
+        Some(execute::Operation::GetMany(many)) => {
+            if wanted == Consistency::Lease
+                && service.options.local_reads
+                && let Some(values) = Box::pin(cached_values(replica, &many.keys)).await?
+            {
+                return Ok(executed::Result::Values(message::Values { values }));
+            }
+            let (view, achieved) = replica.read_view(&many.keys, wanted).await?;
+            check_absent(replica, &many.keys, achieved)?;
+            // The keys are slices of the request packet and share its lifetime.
+            let keys = many.keys.clone();
+            let values =
+                service.host.reads.lookups.read(move || values(&view, &keys, achieved)).await?;
+            Ok(executed::Result::Values(message::Values { values }))
+        }
+        Some(execute::Operation::Scan(scan)) => {
+            let span = span(scan);
+            let requested_bytes = span.bytes;
+            let (view, achieved) = replica.read_view_for_page(&span, wanted).await?;
+            let found = match view.page_cached(&span)? {
+                Some(found) => found,
+                None => service.host.reads.scans.read(move || view.page(&span)).await?,
+            };
+            let page = page(found, scan.count_only, achieved);
+            // The first pair may exceed the requested size. Charge the excess.
+            permit.grow(page_bytes(&page).saturating_sub(requested_bytes))?;
+            Ok(executed::Result::Page(page))
+        }
+        Some(execute::Operation::Coordinate(message::Coordinate {
+            step: Some(Step::ReadTtls(read)),
+        })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
+        Some(execute::Operation::Validate(message::Validate { commit, since, .. })) => {
+            let part = convert::part_of(convert::required(commit.as_ref(), "commit")?)?;
+            let validation = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
+            Ok(executed::Result::Validated(validation.await?))
+        }
+        _ => Err(Error::internal("the operation is not a read")),
+    }
+}
+
+/// The span that a scan requests, clamped to the page limits.
+pub(super) fn span(scan: &message::Scan) -> Span {
+    let largest = if scan.keys_only { Some(0) } else { scan.largest };
+    Span {
+        start: scan.start.clone(),
+        end: scan.end.clone(),
+        reverse: scan.reverse,
+        largest: largest.map_or(usize::MAX, |bytes| bytes as usize),
+        pairs: (scan.pairs as usize).clamp(1, limits::PAGE_PAIRS),
+        bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
+    }
+}
+
+pub(super) fn page(
+    (mut pairs, more): (Vec<Pair>, bool),
+    count_only: bool,
+    achieved: Consistency,
+) -> message::Page {
+    let skipped = if count_only { pairs.len().saturating_sub(1) } else { 0 };
+    pairs.drain(..skipped);
+    let pairs = pairs.into_iter().map(|pair| message::Pair {
+        key: pair.key,
+        value: pair.value,
+        revision: pair.revision,
+        left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
+    });
+    let consistency = Some(achieved.number());
+    message::Page { pairs: pairs.collect(), more, consistency, skipped: skipped as u32 }
+}
+
+pub(super) fn page_bytes(page: &message::Page) -> usize {
+    page.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum()
+}
+
+pub(super) fn value(found: Option<Value>, achieved: Consistency) -> message::Value {
+    let consistency = achieved.number();
+    match found {
+        None => message::Value { consistency, ..message::Value::default() },
+        Some((value, revision)) => message::Value { found: true, value, revision, consistency },
+    }
+}
+
+/// Reads the values of as many leading keys as fit in one response.
+fn values(view: &ReadView, keys: &[Bytes], achieved: Consistency) -> Result<Vec<message::Value>> {
+    let mut values = Vec::with_capacity(keys.len());
+    let mut bytes = 0;
+    for key in keys {
+        let found = value(view.get(key)?, achieved);
+        bytes += found.value.len();
+        if bytes > VALUES_BYTES && !values.is_empty() {
+            break;
+        }
+        values.push(found);
+    }
+    Ok(values)
+}
+
+/// A lease read of a few keys at one instant, without a view or another thread. `None` if any of them would have to wait.
+async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<message::Value>>> {
+    if keys.len() > limits::READ_BATCH {
+        return Ok(None);
+    }
+    let names = Vec::from_iter(keys.iter().map(|key| &key[..]));
+    let achieved = replica.ensure_fresh_for(Consistency::Lease, &names).await?;
+    let mut bytes = 0;
+    let cached = |key: &Bytes| {
+        if replica.is_key_locked(key, achieved)
+            || replica.is_overdue_cached(key, achieved)? != Some(false)
+        {
+            return Ok(None);
+        }
+        let found = replica.get_cached(key)?.map(|found| value(found, achieved));
+        bytes += found.as_ref().map_or(0, |found| found.value.len());
+        Ok(found.filter(|_| bytes <= limits::PAGE_BYTES))
+    };
+    let values = replica.group().unless_changed(|| keys.iter().map(cached).collect())?;
+    check_absent(replica, keys, achieved).map(|()| values)
+}

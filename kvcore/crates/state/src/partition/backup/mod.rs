@@ -1,0 +1,21 @@
+//! Per-partition backup and restore. ADR 0023 describes the mechanisms.
+//!
+//! - `pin` takes a view while proposals are paused, and later confirms that nothing has been committed since.
+//! - `export` reads the keys of a view as the blocks of a backup.
+//! - `changes` tracks the keys that the archive lacks, and `increment` reads them.
+//! - `apply` stores the keys of a backup, deterministically.
+
+mod apply;
+mod changes;
+mod export;
+mod increment;
+mod pin;
+
+pub use apply::Importer;
+pub(super) use apply::Restore;
+pub use changes::ChangeBudget;
+pub(super) use changes::Changes;
+pub use export::Export;
+pub use export::Summary;
+pub use export::commits;
+pub use pin::Pinned;

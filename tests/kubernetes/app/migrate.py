@@ -1,0 +1,8 @@
+"""A migration for an init container, as docs/kubernetes.md describes it. It counts its runs."""
+
+import os
+
+import distkv
+
+with distkv.connect(os.environ["LOCATION"]) as db, db.lock("migration"):
+    db.increment("migrations")
