@@ -15,11 +15,7 @@ use super::shared;
 /// How a client of a cluster secures its links. Blocks on the file system.
 fn cluster_security(options: &ClientOptions) -> Result<Security> {
     Ok(Security {
-        tls: options
-            .tls
-            .is_enabled()
-            .then(|| Certificates::read(options.tls.clone(), None))
-            .transpose()?,
+        tls: Certificates::read(&options.tls, None)?,
         token: options.token.as_ref().map(|token| token.trim().into()),
         ..Security::default()
     })

@@ -270,11 +270,7 @@ pub(super) fn client_of_store(
 pub(super) fn store_security(config: &NodeConfig) -> Result<Security> {
     let recorded = with_recorded_settings(config.clone())?;
     Ok(Security {
-        tls: recorded
-            .tls
-            .is_enabled()
-            .then(|| Certificates::read(recorded.tls.clone(), None))
-            .transpose()?,
+        tls: Certificates::read(&recorded.tls, None)?,
         allow_plaintext: recorded.allow_plaintext,
         same_user_server: recorded.checks_os_user(),
         host_keys: recorded.data_dir.as_deref().map(SharedFile::keys),

@@ -78,9 +78,9 @@ impl Certificates {
             .map(Some)
     }
 
-    /// The blocking form of [`load`](Certificates::load), for a configuration that enables TLS.
-    pub fn read(config: TlsConfig, address: Option<&str>) -> Result<Arc<Certificates>> {
-        Certificates::open(config, address, None)
+    /// The blocking form of [`load`](Certificates::load).
+    pub fn read(config: &TlsConfig, address: Option<&str>) -> Result<Option<Arc<Certificates>>> {
+        config.is_enabled().then(|| Certificates::open(config.clone(), address, None)).transpose()
     }
 
     fn open(

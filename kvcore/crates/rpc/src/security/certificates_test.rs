@@ -123,7 +123,7 @@ impl NodeFiles {
     }
 
     fn start_in_memory(&self) -> Result<Arc<Certificates>> {
-        Certificates::read(self.config.clone(), Some("127.0.0.1:1"))
+        Certificates::read(&self.config, Some("127.0.0.1:1")).map(Option::unwrap)
     }
 }
 
@@ -325,7 +325,7 @@ fn ca_can_be_replaced_in_any_crl_state() {
             assert!(tls.current().identify(&old.user(2, &[])).is_err());
             assert!(!revoked(tls, &new.user(1, &[])));
         }
-        let client = Certificates::read(files.config.clone(), None).unwrap();
+        let client = Certificates::read(&files.config, None).unwrap().unwrap();
         assert!(!revoked(&client, &new.user(1, &[])));
 
         files.write("ca.crl", new.list(1, &[2]));

@@ -92,7 +92,7 @@ async fn handshake(trusted: &CertificateDer<'static>, offered: SignatureScheme) 
         .with_webpki_verifier(verifier.build().unwrap())
         .with_no_client_auth();
 
-    let node = Certificates::read(fixed_secret(), Some("127.0.0.1:1")).unwrap();
+    let node = Certificates::read(&fixed_secret(), Some("127.0.0.1:1")).unwrap().unwrap();
     let server = node.current().loaded.server.clone().unwrap();
     let (near, far) = tokio::io::duplex(1 << 16);
     let (connected, _accepted) = tokio::join!(
