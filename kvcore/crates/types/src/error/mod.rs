@@ -125,7 +125,12 @@ impl Error {
 
     /// Adds a field, and appends ``name=`value` `` to the message unless it already shows that.
     #[must_use]
-    pub fn with(mut self, name: &str, value: impl fmt::Display) -> Error {
+    pub fn with(self, name: &str, value: impl fmt::Display) -> Error {
+        self.with_field(name, &value)
+    }
+
+    /// Not generic, so that it is compiled only once.
+    fn with_field(mut self, name: &str, value: &dyn fmt::Display) -> Error {
         let field = (name.to_owned(), value.to_string());
         let text = text_of(&field);
         if !self.0.message.contains(&text) {
