@@ -71,6 +71,21 @@ db.put("key", "value")
     assert "acknowledged writes may be only in its directory" in done.stderr
 
 
+def test_the_exit_waits_for_a_store_that_another_thread_has_dropped(service, settings):
+    program = f"""
+import distkv, threading, time
+stores = [distkv.open({str(service.dir(0))!r}, shared=True, **{settings | {"drain_timeout": 30}!r})]
+stores[0].put("key", "value")
+threading.Thread(target=stores.clear, daemon=True).start()
+while stores:
+    time.sleep(0.001)
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
+    assert "not drained" not in done.stderr
+    with distkv.open(service.dir(1), **settings | {"drain_timeout": 30}) as db:
+        assert db.get("key") == b"value"
+
+
 def test_serve_exits_with_an_error(service, settings):
     flags = ["--ephemeral", "--cluster-name=shop", f"--archive={settings['archive']}", "--drain-timeout=2"]
     node = service.serve(0, *flags)

@@ -307,6 +307,10 @@ impl Client {
     }
 
     /// Runs `work` until the client is closed. Owns a handle, so dropping all others does not cancel the call.
+    ///
+    /// No call may own a handle once its result is delivered. If that were the last one, the client would close on a
+    /// runtime thread, which cannot wait, and the program could exit before its shared store is drained.
+    ///
     /// With a boxed future, it and its task are compiled once for each type of result, not for each call.
     async fn unless_closed<T>(self, work: BoxFuture<'static, Result<T>>) -> Result<T> {
         tokio::select! {
@@ -367,5 +371,42 @@ impl Drop for Inner {
         warn_unless_closed(self.close());
         // Still set only in a forked child, where the thread does not exist.
         std::mem::forget(self.participant.get_mut().take());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::api::ScanOptions;
+
+    /// The number of the client's handles at the moment when the result is delivered.
+    fn handles_at_completion<T: Send + 'static>(client: &Client, op: Op<T>) -> usize {
+        let (sender, receiver) = mpsc::channel();
+        let inner = Arc::downgrade(&client.0);
+        op.on_ready(move || sender.send(inner.strong_count()).unwrap());
+        op.wait().unwrap();
+        receiver.recv().unwrap()
+    }
+
+    #[test]
+    fn a_completed_call_owns_no_handle() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig { data_dir: Some(dir.path().into()), ..NodeConfig::default() };
+        let clients = [(); 2].map(|()| Client::open_shared(config.clone()).wait().unwrap());
+        let key = Bytes::from_static(b"key");
+        for client in &clients {
+            let put = client.put(key.clone(), "1".into(), CallOptions::default());
+            assert_eq!(handles_at_completion(client, put), 1, "put");
+            let get = client.get(key.clone(), CallOptions::default());
+            assert_eq!(handles_at_completion(client, get), 1, "get");
+            let increment = client.increment(key.clone(), 1, CallOptions::default());
+            assert_eq!(handles_at_completion(client, increment), 1, "increment");
+            let scan = client.scan(ScanOptions::default()).unwrap();
+            assert_eq!(handles_at_completion(client, scan.next()), 2, "scan, which has a handle");
+        }
     }
 }

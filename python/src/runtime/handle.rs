@@ -235,6 +235,9 @@ pub fn close_all(py: Python<'_>) -> PyResult<()> {
                 error.write_unraisable(py, None);
             }
         }
+        // A store that the program has dropped may still be closing in another thread, or be kept open by a cancelled call.
+        // The drain reports its own failure.
+        py.detach(|| drop(kvcore::api::drain_for_stop().wait()));
         Ok(())
     })
 }

@@ -12,9 +12,17 @@ use crate::api::execution::runtime::enter;
 
 /// Completes an operation with its result from a batch.
 struct Caller<T> {
+    /// Keeps the client open while the call is in flight. It is the first field so that it is dropped first.
+    client: Client,
     completer: Completer<T>,
-    /// Keeps the client open while the call is in flight.
-    _client: Client,
+}
+
+impl<T> Caller<T> {
+    /// Releases the client before the program sees the result, for the reason given at `Client::unless_closed`.
+    fn complete(self, result: Result<T>) {
+        drop(self.client);
+        self.completer.complete(result);
+    }
 }
 
 impl Waiter for Caller<Revision> {
@@ -23,7 +31,7 @@ impl Waiter for Caller<Revision> {
     }
 
     fn tell(self: Box<Self>, outcome: Result<Outcome>) {
-        self.completer.complete(outcome.and_then(kvcore_client::revision));
+        self.complete(outcome.and_then(kvcore_client::revision));
     }
 }
 
@@ -33,7 +41,7 @@ impl Waiter<ReadResult> for Caller<Option<Entry>> {
     }
 
     fn tell(self: Box<Self>, result: Result<ReadResult>) {
-        self.completer.complete(result.and_then(Found::of).map(Entry::of));
+        self.complete(result.and_then(Found::of).map(Entry::of));
     }
 }
 
@@ -47,8 +55,7 @@ impl Client {
         let Ok(client) = self.opened() else { return Err(pair) };
         let Some(_entered) = enter(self.runtime()) else { return Err(pair) };
         let (put, completer) = Op::batched(self.runtime());
-        let waiter =
-            || -> Box<dyn Waiter> { Box::new(Caller { completer, _client: self.clone() }) };
+        let waiter = || -> Box<dyn Waiter> { Box::new(Caller { client: self.clone(), completer }) };
         put.hold(client.put_for(waiter, pair, timeout)?);
         Ok(put)
     }
@@ -64,7 +71,7 @@ impl Client {
         let _entered = enter(self.runtime())?;
         let (get, completer) = Op::batched(self.runtime());
         let waiter = || -> Box<dyn Waiter<ReadResult>> {
-            Box::new(Caller { completer, _client: self.clone() })
+            Box::new(Caller { client: self.clone(), completer })
         };
         get.hold(client.get_for(waiter, key, freshness, timeout)?);
         Some(get)

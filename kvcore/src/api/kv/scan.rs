@@ -29,12 +29,28 @@ pub struct Scan {
     scan: Arc<Mutex<kvcore_client::Scan>>,
     /// For a mapping: the scans of the ranges that follow.
     later: Arc<parking_lot::Mutex<VecDeque<kvcore_client::Scan>>>,
-    reverse: bool,
     /// Whether the prefix looks like a glob.
     is_glob: bool,
-    /// Pairs that were fetched but not consumed.
-    returned: Arc<parking_lot::Mutex<Vec<Pair>>>,
+    returned: Arc<Returned>,
     consistency: Arc<parking_lot::Mutex<Option<Consistency>>>,
+}
+
+/// Pairs that were fetched but not consumed, in the order of their scan.
+struct Returned {
+    pairs: parking_lot::Mutex<Vec<Pair>>,
+    reverse: bool,
+}
+
+impl Returned {
+    fn add(&self, pairs: impl IntoIterator<Item = Pair>) {
+        let mut returned = self.pairs.lock();
+        returned.extend(pairs);
+        // An abandoned call may have run after its successor, so pages can come back out of order.
+        returned.sort_by(|one, other| match self.reverse {
+            true => other.key.cmp(&one.key),
+            false => one.key.cmp(&other.key),
+        });
+    }
 }
 
 impl Client {
@@ -48,15 +64,14 @@ impl Client {
         let is_whole = options.start.is_none() && options.end.is_none();
         let is_glob = is_whole && options.prefix.as_deref().is_some_and(Misuse::is_glob);
         let query = options.query(self.default_timeout());
-        let reverse = query.reverse;
+        let returned = Arc::new(Returned { pairs: Default::default(), reverse: query.reverse });
         let scan = Arc::new(Mutex::new(kvcore_client::Scan::new(self.inner(), query)));
         Ok(Scan {
             client: self.clone(),
             scan,
             later: Arc::default(),
-            reverse,
             is_glob,
-            returned: Arc::default(),
+            returned,
             consistency: Arc::default(),
         })
     }
@@ -99,7 +114,7 @@ impl Scan {
             && let Ok(scan) = self.scan.try_lock()
             && scan.is_finished()
             && self.later.lock().is_empty()
-            && self.returned.lock().is_empty()
+            && self.returned.pairs.lock().is_empty()
         {
             return Op::ready(Ok(Vec::new()));
         }
@@ -110,7 +125,7 @@ impl Scan {
         let later = Arc::clone(&self.later);
         let work = async move {
             let mut scan = scan.lock_owned().await;
-            let pending = std::mem::take(&mut *returned.lock());
+            let pending = std::mem::take(&mut *returned.pairs.lock());
             let mut pairs = if pending.is_empty() { scan.next().await? } else { pending };
             while pairs.is_empty() {
                 let Some(next) = later.lock().pop_front() else { break };
@@ -124,18 +139,12 @@ impl Scan {
             }
             Ok((pairs, scan))
         };
-        let scan = self.clone();
-        self.client.start_reclaimable(work, move |pairs| scan.give_back(pairs))
+        let returned = Arc::clone(&self.returned);
+        self.client.start_reclaimable(work, move |pairs| returned.add(pairs))
     }
 
     /// Pushes back unused pairs from the last page. They are returned next, in order.
     pub fn give_back(&self, pairs: impl IntoIterator<Item = Pair>) {
-        let mut returned = self.returned.lock();
-        returned.extend(pairs);
-        // An abandoned call may have run after its successor, so pages can come back out of order.
-        returned.sort_by(|one, other| match self.reverse {
-            true => other.key.cmp(&one.key),
-            false => one.key.cmp(&other.key),
-        });
+        self.returned.add(pairs);
     }
 }
