@@ -7,7 +7,7 @@ import sys
 
 import distkv
 import pytest
-from instances import DATA, is_whole, replicas, together, until
+from instances import DATA, cluster_of, is_whole, replicas, together, until
 
 
 def test_spares_hold_nothing_until_the_others_close_together(service):
@@ -30,6 +30,22 @@ def test_after_a_full_stop_one_directory_has_the_data_and_the_others_join_it(ser
     until(lambda: replicas(db) == [4, 4, 4])
     assert is_whole(db)
     assert len({it.id for it in db.members()} & {it.id for it in before}) == 1
+
+
+def test_a_deploy_logs_no_warning_but_a_member_that_stays_down_does(service, caplog):
+    def lost_peers():
+        return [line for line in caplog.messages if "is down" in line or "access denied" in line]
+
+    old = service.three(ephemeral=True)
+    db = service.node(3, ephemeral=True).client()
+    until(lambda: replicas(db) == [0, 4, 4, 4])
+    old[0].close()
+    until(lambda: replicas(db) == [4, 4, 4])
+    crashing = service.serve(4, "--ephemeral", "--join", service.address(3))
+    cluster_of(crashing)
+    crashing.kill()
+    until(lost_peers)
+    assert all("a member is down" in line and service.address(4) in line for line in lost_peers())
 
 
 def test_a_drain_that_cannot_finish_is_predicted_and_logged(service, caplog):

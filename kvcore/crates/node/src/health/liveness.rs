@@ -14,6 +14,7 @@ use kvcore_rpc::{RelaysTo, Spares};
 use kvcore_state::metadata::{Change, State};
 use kvcore_types::NodeId;
 
+use super::outages::Outages;
 use crate::context::{ClusterView, Departed, Departure, Disk};
 use crate::host::Host;
 
@@ -28,6 +29,7 @@ const BUSY_PERCENT: u32 = 70;
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, departed: &Departed) {
     let mut known_addresses = BTreeMap::<NodeId, String>::new();
     let mut clock_offsets = BTreeMap::new();
+    let mut outages = Outages::default();
     let mut watch = cluster.metadata.watch();
     let mut links = cluster.pool.linked();
     let mut turn = cluster.node.0 as usize;
@@ -48,6 +50,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, departe
         turn = turn.wrapping_add(1);
         let watched = watch_members(cluster, &state, turn);
         ping_peers(cluster, host, departed, watched, &mut clock_offsets).await;
+        outages.report(cluster);
         cluster.round_trips.lock().retain(|node| state.members.contains_key(node));
         disk.storage.staging().set_rate(disk.move_rate(&cluster.state()));
         let moved =

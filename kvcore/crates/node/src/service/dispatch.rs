@@ -482,7 +482,12 @@ fn ready_reply(reply: reply::Body) -> Answer {
 fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller) -> Result<()> {
     let same_cluster = caller.cluster.is_none_or(|theirs| theirs == cluster);
     match caller.node {
-        Some(node) if same_cluster && !removed.contains(&node) => Ok(()),
+        // This is no denial to audit, because every node that leaves sends some requests before it learns of its removal.
+        Some(node) if same_cluster && removed.contains(&node) => {
+            let message = "the calling node was removed from the cluster; use another node";
+            Err(Error::new(Kind::Unavailable, message).with("node", node))
+        }
+        Some(_) if same_cluster => Ok(()),
         _ => Err(Error::new(
             Kind::PermissionDenied,
             "only members of the cluster may send this request",

@@ -73,12 +73,10 @@ fn foreign_and_removed_nodes_are_not_members() {
     let removed = BTreeSet::from([NodeId(9)]);
     check_member(ClusterId(1), &none_removed, &member).unwrap();
     check_member(ClusterId(1), &none_removed, &caller(None)).unwrap();
-    for refused in [
-        check_member(ClusterId(1), &none_removed, &foreign),
-        check_member(ClusterId(1), &removed, &member),
-    ] {
-        assert_eq!(refused.unwrap_err().kind(), Kind::PermissionDenied);
-    }
+    let refusal = |removed, caller| check_member(ClusterId(1), removed, caller).unwrap_err().kind();
+    assert_eq!(refusal(&none_removed, &foreign), Kind::PermissionDenied);
+    assert_eq!(refusal(&removed, &foreign), Kind::PermissionDenied);
+    assert_eq!(refusal(&removed, &member), Kind::Unavailable);
 }
 
 #[tokio::test]

@@ -247,6 +247,11 @@ impl Pool {
         &self.0.incarnations
     }
 
+    /// Why the link to a node was lost or could not be opened, if it is down.
+    pub fn outage(&self, node: NodeId) -> Option<Error> {
+        self.0.slots.lock().outage(&Target::Node(node)).map(CloseReason::error)
+    }
+
     /// Sets a node's `host:port`. A change cancels dials in progress and resets the backoff.
     pub fn set_address(&self, node: NodeId, address: &str) {
         let dropped = self.0.slots.lock().set_address(node, address);

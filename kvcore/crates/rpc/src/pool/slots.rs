@@ -66,8 +66,8 @@ struct Slot {
     /// On the injected monotonic clock.
     retry_at: Duration,
     failure: Option<CloseReason>,
-    /// Whether the peer was logged as down. Only changes are logged.
-    down: bool,
+    /// Why the last link was lost or could not be opened, until another opens.
+    outage: Option<CloseReason>,
 }
 
 impl Slot {
@@ -86,9 +86,10 @@ impl Slot {
 
     fn mark_down(&mut self, target: &Target, reason: &CloseReason) {
         // Only the main link, which carries elections, determines whether a node is down.
-        if !matches!(target, Target::Bulk(_)) && !std::mem::replace(&mut self.down, true) {
+        if !matches!(target, Target::Bulk(_)) && self.outage.replace(reason.clone()).is_none() {
             let error = reason.error();
-            tracing::warn!(peer = %target, %error, "peer is down");
+            // Only the node knows whether the peer should be up, so the warning is left to it.
+            tracing::info!(peer = %target, %error, "peer is down");
         }
     }
 }
@@ -195,7 +196,12 @@ impl Slots {
 
     /// Whether the link to a target was lost or could not be opened.
     pub(crate) fn is_down(&self, target: &Target) -> bool {
-        self.slots.get(target).is_some_and(|slot| slot.down)
+        self.outage(target).is_some()
+    }
+
+    /// Why a target is down.
+    pub(crate) fn outage(&self, target: &Target) -> Option<&CloseReason> {
+        self.slots.get(target)?.outage.as_ref()
     }
 
     /// A linked node that can relay to a node whose own link is down. Always the first, so that calls stay in order.
@@ -225,7 +231,7 @@ impl Slots {
             }
             slot.open.push(Arc::clone(link));
             slot.retry_at = Duration::ZERO;
-            if std::mem::take(&mut slot.down) {
+            if slot.outage.take().is_some() {
                 tracing::info!(peer = %target, "peer is up again");
             }
         }
