@@ -113,7 +113,7 @@ impl Recovery {
             ),
         };
         let name = options.cluster_name.as_deref().unwrap_or_default();
-        let Some(head) = archive.head().await.inspect_err(|_| silence.interrupt())? else {
+        let Some(head) = silence.interrupt_on_error(archive.head().await).await? else {
             archive.check_created(name).await?;
             return Ok(None);
         };

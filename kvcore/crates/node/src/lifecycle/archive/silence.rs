@@ -2,7 +2,8 @@
 //!
 //! The measurement is kept in the data directory, because a host may end a start that takes this long, as gunicorn does.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,10 +18,12 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_GAP: Duration = Duration::from_secs(8);
 const FILE: &str = "distkv-archive-silence";
 
+/// The head's fingerprint, and for how long it has been the same.
+type Measurement = ([u64; 3], Duration);
+
 pub(super) struct Silence {
     file: Option<PathBuf>,
-    /// The head's fingerprint, and for how long it has been the same.
-    seen: Option<([u64; 3], Duration)>,
+    seen: Option<Measurement>,
     polled: Option<Instant>,
     /// When this process began the measurement.
     pub(super) began: Instant,
@@ -39,10 +42,28 @@ impl Silence {
     /// Adds a reading of the head. Returns how much longer the silence must last.
     pub(super) async fn observe(&mut self, archive: &Archive, head: &Head) -> Result<Duration> {
         let read = Instant::now();
-        if let Err(error) = archive.check_writable().await {
-            self.interrupt();
-            return Err(error);
+        self.interrupt_on_error(archive.check_writable().await).await?;
+        Ok(SILENCE.saturating_sub(self.extend(head.fingerprint(), read).await))
+    }
+
+    /// Passes on the result of a request to the archive. After an error the measurement starts over, because the cluster
+    /// may have been unable to write too.
+    pub(super) async fn interrupt_on_error<T>(&mut self, result: Result<T>) -> Result<T> {
+        if result.is_ok() {
+            return result;
         }
+        self.seen = Some(Measurement::default());
+        self.polled = None;
+        if let Some(file) = self.file.clone()
+            && let Err(error) = blocking(move || discard(&file)).await
+        {
+            tracing::warn!(%error, "cannot delete the file {FILE} in the data directory");
+        }
+        result
+    }
+
+    /// Returns for how long the head has had this fingerprint.
+    async fn extend(&mut self, fingerprint: [u64; 3], read: Instant) -> Duration {
         if let (None, Some(file)) = (self.seen, self.file.clone()) {
             self.seen = blocking(move || Ok(serde_json::from_slice(&fs::read(file)?).ok()))
                 .await
@@ -51,24 +72,58 @@ impl Silence {
         }
         let gap =
             self.polled.replace(read).map(|before| read - before).filter(|gap| *gap <= MAX_GAP);
-        let earlier = self.seen.filter(|(fingerprint, _)| *fingerprint == head.fingerprint());
+        let earlier = self.seen.filter(|(seen, _)| *seen == fingerprint);
         if earlier.is_none() {
             self.began = read;
         }
         let lasted = earlier
             .map_or(Duration::ZERO, |(_, lasted)| lasted.saturating_add(gap.unwrap_or_default()));
-        let seen = *self.seen.insert((head.fingerprint(), lasted));
+        let seen = *self.seen.insert((fingerprint, lasted));
         if let Some(file) = self.file.clone() {
             let save =
                 move || Ok(serde_json::to_writer(private_file().truncate(true).open(file)?, &seen));
+            // Without the file, the next process only has to wait longer.
             drop(blocking(save).await);
         }
-        Ok(SILENCE.saturating_sub(lasted))
+        lasted
+    }
+}
+
+/// Deletes the saved measurement durably: the next process would otherwise take over too early.
+fn discard(file: &Path) -> Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        removed => removed?,
+    }
+    file.parent().map_or(Ok(()), |dir| Ok(File::open(dir)?.sync_all()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use kvcore_types::{Error, Kind};
+
+    use super::*;
+
+    const HEAD: [u64; 3] = [1, 2, 3];
+
+    /// Measures two intervals in a new process.
+    async fn measure(dir: &Path) -> Duration {
+        let mut silence = Silence::new(Some(dir));
+        let start = Instant::now();
+        silence.extend(HEAD, start).await;
+        silence.extend(HEAD, start + POLL_INTERVAL).await;
+        silence.extend(HEAD, start + 2 * POLL_INTERVAL).await
     }
 
-    /// Starts over, because the cluster may have been unable to write too.
-    pub(super) fn interrupt(&mut self) {
-        self.seen = Some(Default::default());
-        self.polled = None;
+    #[tokio::test]
+    async fn a_restart_continues_the_measurement_unless_it_was_interrupted() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(measure(dir.path()).await, 2 * POLL_INTERVAL);
+        Silence::new(Some(dir.path())).interrupt_on_error(Ok(())).await.unwrap();
+        assert_eq!(measure(dir.path()).await, 4 * POLL_INTERVAL);
+
+        let outage = Err::<(), _>(Error::new(Kind::Unavailable, "the archive is down"));
+        Silence::new(Some(dir.path())).interrupt_on_error(outage).await.unwrap_err();
+        assert_eq!(measure(dir.path()).await, 2 * POLL_INTERVAL);
     }
 }

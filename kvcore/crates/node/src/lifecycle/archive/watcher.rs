@@ -66,7 +66,7 @@ impl Watcher {
             return Ok(None);
         }
         let began = Instant::now();
-        let head = match member.head().await.inspect_err(|_| self.silence.interrupt())? {
+        let head = match self.silence.interrupt_on_error(member.head().await).await? {
             ControlFlow::Break(end) => return Ok(Some(end)),
             ControlFlow::Continue(head) => head,
         };
