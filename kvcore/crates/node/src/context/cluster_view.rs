@@ -196,6 +196,24 @@ impl ClusterView {
         self.commit(change, timeout.saturating_sub(started.elapsed())).await
     }
 
+    /// Commits a change that this node has planned as the metadata leader of `term`. It is never forwarded: a leader that was
+    /// cut off has planned with a wrong view of who is alive.
+    ///
+    /// # Errors
+    /// As [`Metadata::decide_in_term`].
+    pub(crate) async fn propose_in_term(
+        &self,
+        change: &Change,
+        term: u64,
+        timeout: Duration,
+    ) -> Result<Decision> {
+        let started = Instant::now();
+        self.raise_old_level(timeout).await?;
+        let left = timeout.saturating_sub(started.elapsed());
+        let decided = tokio::time::timeout(left, self.metadata.decide_in_term(change, term)).await;
+        decided.unwrap_or_else(|_| Err(not_committed(timeout)))
+    }
+
     /// Raises the level of a cluster that is below [`level::OLDEST`]. This precedes every other change, which might set fields
     /// that the layout of the old level does not store.
     ///
@@ -223,13 +241,7 @@ impl ClusterView {
     async fn commit(&self, change: &Change, timeout: Duration) -> Result<Decision> {
         if self.metadata.group().leads() {
             let result = tokio::time::timeout(timeout, self.metadata.decide(change)).await;
-            return result.unwrap_or_else(|_| {
-                Err(Error::new(
-                    Kind::Timeout,
-                    "timed out waiting for the metadata change to commit",
-                )
-                .with("timeout_ms", timeout.as_millis()))
-            });
+            return result.unwrap_or_else(|_| Err(not_committed(timeout)));
         }
         let leader = match self.metadata.group().leader() {
             Some((_, node)) if node != self.node => node,
@@ -242,4 +254,9 @@ impl ClusterView {
             _ => Err(Error::internal("unexpected reply type for a change")),
         }
     }
+}
+
+fn not_committed(timeout: Duration) -> Error {
+    Error::new(Kind::Timeout, "timed out waiting for the metadata change to commit")
+        .with("timeout_ms", timeout.as_millis())
 }

@@ -89,7 +89,7 @@ impl Scheduler {
         let Plan { changes, voters, blocked } = self.plan(snapshot).await;
         self.publish(cluster, blocked);
         for (change, message) in changes {
-            cluster.propose(&change, PROPOSE_TIMEOUT).await?;
+            cluster.propose_in_term(&change, term, PROPOSE_TIMEOUT).await?;
             if let Some(message) = message {
                 log(&change, message);
             }

@@ -35,6 +35,7 @@ use kvcore_types::{Error, GroupId, Kind, NodeId, ReplicaId, Result};
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, RaftError};
+use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResponse;
 use tokio::sync::watch;
 
@@ -54,7 +55,7 @@ use super::storage::generation::Generation;
 use super::storage::log_store::LogStore;
 use super::storage::offline::INITIAL;
 use super::storage::state_machine::{Apply, Parts, Raft, StateMachine};
-use super::types::{Consensus, Location, Payload, Reply};
+use super::types::{Consensus, Location, Payload, Reply, Term};
 use super::vote_hold::{MAX_GRANT, VoteHold};
 
 pub(super) type WriteResult =
@@ -293,7 +294,29 @@ impl Group {
             let payload = payload.clone();
             async move { raft.client_write(payload).await }
         });
-        match written.await {
+        self.reply_of(written.await)
+    }
+
+    /// As [`propose`](Group::propose), for a payload that the leader of `term` has decided on. Another leader may have
+    /// invalidated that decision, even if this replica leads again.
+    ///
+    /// # Errors
+    /// As `propose`; `Unavailable` also if this replica leads in another term.
+    pub async fn propose_in_term(&self, payload: Bytes, term: u64) -> Result<Reply> {
+        let payload = Payload(payload);
+        let written = self.write(move |raft| {
+            let payload = payload.clone();
+            async move {
+                let (responder, response) = OneshotResponder::new_pair();
+                raft.write(payload).with_leader(Term::new(term)).responder(responder).await?;
+                response.await.map_err(|_| Fatal::Stopped)?.map_err(RaftError::APIError)
+            }
+        });
+        self.reply_of(written.await)
+    }
+
+    fn reply_of(&self, written: WriteResult) -> Result<Reply> {
+        match written {
             Ok(written) => Ok(written.data),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
                 Err(self.not_leader())

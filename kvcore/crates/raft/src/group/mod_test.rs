@@ -460,7 +460,7 @@ async fn a_replica_that_never_responded_is_not_caught_up() {
 }
 
 #[tokio::test]
-async fn a_membership_change_from_an_earlier_term_is_refused() {
+async fn a_decision_from_an_earlier_term_is_refused() {
     let nodes = three_nodes().await;
     let first = nodes[0].group();
     let second = nodes[1].group();
@@ -471,6 +471,8 @@ async fn a_membership_change_from_an_earlier_term_is_refused() {
     let late = first.change_voters(&fewer, false, old_term).await;
     assert_eq!(late.unwrap_err().kind(), Kind::Unavailable);
     assert_eq!(first.voters().voters.len(), 3);
+    let late = first.propose_in_term(Bytes::from_static(b"late"), old_term).await;
+    assert_eq!(late.err().unwrap().kind(), Kind::Unavailable);
     // On a busy machine the leader may have changed.
     let deadline = Instant::now() + TIMEOUT;
     let leading =

@@ -119,14 +119,26 @@ impl Metadata {
     /// # Errors
     /// `Unavailable` if this replica is not the leader; the change's refusal; `Timeout`, `Internal`.
     pub async fn decide(&self, change: &Change) -> Result<Decision> {
-        match self.group().propose(change.encode()?).await? {
-            Reply::Bytes(bytes) => Decision::decode(&bytes)?.into_result(),
-            _ => Err(Error::internal("unexpected reply type for a metadata change")),
-        }
+        decision_of(self.group().propose(change.encode()?).await?)
+    }
+
+    /// As [`decide`](Metadata::decide), for a change that this replica has planned as the leader of `term`.
+    ///
+    /// # Errors
+    /// As `decide`; `Unavailable` also if it leads in another term.
+    pub async fn decide_in_term(&self, change: &Change, term: u64) -> Result<Decision> {
+        decision_of(self.group().propose_in_term(change.encode()?, term).await?)
     }
 
     /// Stops the replica.
     pub async fn stop(&self) {
         self.group().stop().await;
+    }
+}
+
+fn decision_of(reply: Reply) -> Result<Decision> {
+    match reply {
+        Reply::Bytes(bytes) => Decision::decode(&bytes)?.into_result(),
+        _ => Err(Error::internal("unexpected reply type for a metadata change")),
     }
 }
