@@ -23,11 +23,10 @@ pub(super) fn abort(round: &mut Round) {
     let state = round.state();
     let mut available = BTreeSet::from_iter(state.members.keys().copied());
     available.retain(|node| !round.memory.silent.at_least(*node, timers::ABORT));
-    let gone = |node| {
-        !available.contains(&node)
-            || state.is_draining(node)
-            || state.members.get(&node).is_none_or(|member| member.dead)
+    let failed = |node| {
+        !available.contains(&node) || state.members.get(&node).is_none_or(|member| member.dead)
     };
+    let gone = |node| failed(node) || state.is_draining(node);
     for (&partition, &step) in &state.moves {
         if step.lost || state.bound.contains_key(&partition) {
             continue;
@@ -41,9 +40,13 @@ pub(super) fn abort(round: &mut Round) {
         let blocks_repair = is_balancing(&state, step.remove.map(|replica| replica.node))
             && state.target_replicas(partition).iter().any(|replica| gone(replica.node));
         if target_unusable || stuck || blocks_repair {
+            // A drain is part of every deploy, and no reason for a warning.
+            let unexpected = stuck
+                || step.add.is_some_and(|replica| failed(replica.node) || is_full(replica.node))
+                || state.target_replicas(partition).iter().any(|replica| failed(replica.node));
+            let message = unexpected
+                .then_some("aborted a move because its nodes are unreachable or out of disk space");
             round.memory.targets.remove(&partition);
-            let message =
-                "aborted a move because its nodes are unreachable, leaving or out of disk space";
             round.propose(Change::AbortMove { partition, step }, message);
         }
     }
