@@ -308,8 +308,9 @@ impl Client {
 
     /// Runs `work` until the client is closed. Owns a handle, so dropping all others does not cancel the call.
     ///
-    /// No call may own a handle once its result is delivered. If that were the last one, the client would close on a
-    /// runtime thread, which cannot wait, and the program could exit before its shared store is drained.
+    /// A call must release its handle before it delivers its result. If that were the last one, the client would close on
+    /// a runtime thread, which cannot wait, and the program could exit before its shared store is drained. A cancelled
+    /// call may keep its handle for longer, so the bindings close or drain explicitly.
     ///
     /// With a boxed future, it and its task are compiled once for each type of result, not for each call.
     async fn unless_closed<T>(self, work: BoxFuture<'static, Result<T>>) -> Result<T> {

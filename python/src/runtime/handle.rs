@@ -235,11 +235,15 @@ pub fn close_all(py: Python<'_>) -> PyResult<()> {
                 error.write_unraisable(py, None);
             }
         }
-        // A store that the program has dropped may still be closing in another thread, or be kept open by a cancelled call.
-        // The drain reports its own failure.
-        py.detach(|| drop(kvcore::api::drain_for_stop().wait()));
+        py.detach(drain_dropped_stores);
         Ok(())
     })
+}
+
+/// A store that the program has dropped may still be closing in another thread, or be kept open by a cancelled call.
+/// The drain reports its own failure.
+fn drain_dropped_stores() {
+    drop(kvcore::api::drain_for_stop().wait());
 }
 
 /// How long [`stop_nodes`] waits for a lock. Its own thread may hold it, if a signal handler exits.
@@ -255,6 +259,7 @@ pub fn stop_nodes() {
         // Dropping the last reference would take the GIL.
         std::mem::forget(handle);
     }
+    drain_dropped_stores();
 }
 
 /// The resource of a handle, or the exception. In a forked child, this is where a client reconnects.
