@@ -1,13 +1,13 @@
 //! Logs to stderr, filtered by `DISTKV_LOG`.
 
+mod filter;
 mod format;
 mod queue;
 
 use std::io::{self, Write};
 use std::sync::{Arc, OnceLock};
 
-use kvcore::api::{Error, Kind, Result};
-use tracing_subscriber::EnvFilter;
+use kvcore::api::{Error, Result};
 use tracing_subscriber::fmt::format::FmtSpan;
 
 pub use self::format::LogFormat;
@@ -22,7 +22,7 @@ const STAGES: &str = "stages";
 /// Set by `serve` and `queue work`. Other commands write to stderr directly.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
-/// Starts logging to stderr, filtered by `DISTKV_LOG` or else by `default`.
+/// Starts logging to stderr, filtered by `default` as `DISTKV_LOG` changes it.
 ///
 /// # Errors
 /// `InvalidArgument` if `DISTKV_LOG` does not parse.
@@ -70,15 +70,10 @@ fn subscribe(default: &str, format: LogFormat) -> Result<()> {
     if tracing::dispatcher::has_been_set() {
         return Ok(());
     }
-    let directives = std::env::var(VARIABLE).unwrap_or_default();
-    let directives = if directives.is_empty() { default } else { &directives };
-    let filter = EnvFilter::try_new(directives).map_err(|error| {
-        Error::new(Kind::InvalidArgument, "invalid log filter")
-            .with("variable", VARIABLE)
-            .with("value", directives)
-            .because(error)
-    })?;
-    let span_events = if directives.contains(STAGES) { FmtSpan::CLOSE } else { FmtSpan::NONE };
+    let given = std::env::var(VARIABLE).unwrap_or_default();
+    let filter = filter::parse(&given, default)
+        .map_err(|error| error.with("variable", VARIABLE).with("value", &given))?;
+    let span_events = if given.contains(STAGES) { FmtSpan::CLOSE } else { FmtSpan::NONE };
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| Records)
