@@ -91,9 +91,9 @@ def test_a_service_returns_after_all_its_instances_have_stopped(service, archive
     together(lambda node: node.close(), nodes)
 
 
-@pytest.mark.parametrize("shared", [False, True])
-def test_a_write_after_the_drain_survives_a_kill(service, archived, run, shared):
-    settings = archived | {"archive": str(archived["archive"]), "shared": shared}
+@pytest.mark.parametrize(("shared", "level"), [(False, 18), (False, 19), (True, 19)])
+def test_a_write_after_the_drain_survives_a_kill(service, archived, run, shared, level):
+    settings = archived | {"archive": str(archived["archive"]), "shared": shared, "feature_level": level}
     program = f"""
         import distkv, os
         db = distkv.open({str(service.dir(0))!r}, **{settings!r})
@@ -163,15 +163,17 @@ def test_a_node_on_a_persistent_disk_waits_for_its_peers_instead_of_refusing_the
         service.node(0, start_timeout=1, **archived | {"ephemeral": False})
 
 
-def test_a_stopped_member_resumes_as_the_same_cluster(service, archived):
+@pytest.mark.parametrize("level", [18, 19])
+def test_a_stopped_member_resumes_as_the_same_cluster(service, archived, level):
+    archived["feature_level"] = level
     with distkv.open(service.dir(0), **archived) as db:
         db.put_many(DATA)
         cluster = db.status().cluster
     with distkv.open(service.dir(0), **archived) as db:
         db.put("resumed", "yes")
         assert db.status().cluster == cluster
+        until(lambda: b'"is_final":false' in objects(archived, "records")[-1].read_bytes())
         until(lambda: not (service.dir(0) / "distkv-archive-final").exists())
-        assert b'"is_final":false' in objects(archived, "records")[-1].read_bytes()
     with distkv.open(service.dir(1), **archived) as db:
         assert is_whole(db)
         assert db.get("resumed") == b"yes"

@@ -160,13 +160,16 @@ def test_a_stopped_member_gives_no_stale_read_beside_its_successor(service, arch
     assert old.wait(30) == 0
 
 
-@pytest.mark.parametrize("kept", ["drained", "none, and one address is dead"])
+@pytest.mark.parametrize("kept", ["drained", "one with data", "none, and one address is dead"])
 def test_a_final_record_makes_the_old_directories_unnecessary(service, archived, kept):
-    together(lambda node: node.close(), service.three(**archived))
-    for n in range(3):
-        if kept != "drained" or (service.dir(n) / "distkv-archive-final").exists():
-            shutil.rmtree(service.dir(n))
-    numbers = range(3) if kept == "drained" else range(2)
+    nodes = service.three(**archived)
+    if kept == "drained":
+        for node in nodes[1:]:
+            node.drain()
+    together(lambda node: node.close(), nodes)
+    for n in {"drained": [0], "one with data": [0, 1]}.get(kept, range(3)):
+        shutil.rmtree(service.dir(n))
+    numbers = range(2) if kept.startswith("none") else range(3)
     nodes = together(lambda n: service.node(n, drain_timeout=6, **archived), numbers)
     assert is_whole(nodes[0].client())
     together(lambda node: node.close(), nodes)

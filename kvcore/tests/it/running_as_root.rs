@@ -176,7 +176,10 @@ fn a_request_to_drain_does_not_follow_a_link() {
     let file = machine.private.join("empty");
     fs::write(&file, "").unwrap();
     link(&file, &machine.home.join("distkv-drain"));
-    assert_eq!(api::drain_directory(&machine.home).unwrap_err().kind(), Kind::InvalidArgument);
+    assert_eq!(
+        api::drain_directory(&machine.home, |_| ()).unwrap_err().kind(),
+        Kind::InvalidArgument
+    );
     assert_eq!(fs::read(file).unwrap(), b"");
 }
 

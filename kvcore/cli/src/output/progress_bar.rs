@@ -22,6 +22,14 @@ pub fn bytes(label: &'static str, bytes: Option<u64>) -> Result<ProgressBar> {
     }
 }
 
+/// A line with the latest message, which appears with the first.
+///
+/// # Errors
+/// `Internal`, which indicates a bug.
+pub fn message(label: &'static str) -> Result<ProgressBar> {
+    Ok(ProgressBar::no_length().with_style(style("{prefix}: {msg}")?).with_prefix(label))
+}
+
 /// A spinner that counts keys.
 ///
 /// # Errors

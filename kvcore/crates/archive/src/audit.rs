@@ -1,107 +1,88 @@
-//! Checks that an archive has all objects of a state, quickly enough for a cluster that is stopping.
-//!
-//! Records never change. So a process remembers which parts they name, and the check needs only two listings.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! Reads the manifest of a state, and checks that the archive has all its objects, quickly enough for a cluster that is stopping.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use kvcore_types::Result;
-use parking_lot::Mutex;
 
 use super::Archive;
-use super::objects::{Cut, Id, PARTS, Part, RECORDS, Record};
+use super::manifest::{Index, Manifest};
+use super::objects::{Cut, Id, PARTS, Part, RECORDS};
 
-/// Records that are read at once.
-const CONCURRENCY: usize = 32;
-
-/// What the check needs of a record.
-struct Outline {
-    /// The size of the record's object.
-    bytes: u64,
-    base: Id,
-    parts: Vec<Part>,
-}
-
-/// The records of the latest base that this process has written or checked.
-#[derive(Default)]
-pub(super) struct Outlines(Mutex<BTreeMap<Id, Arc<Outline>>>);
-
-impl Outlines {
-    /// Remembers an object that this process has created, if it is a record.
-    pub(super) fn note_created(&self, object: &str, bytes: &[u8]) {
-        let json = bytes.splitn(2, |byte| *byte == b'\n').nth(1);
-        if let Some(json) = json.filter(|_| object.starts_with(RECORDS))
-            && let Ok(Record::Cut(cut)) = serde_json::from_slice::<Record>(json)
-        {
-            self.insert(*cut, bytes.len() as u64);
-        }
-    }
-
-    fn insert(&self, cut: Cut, bytes: u64) -> Arc<Outline> {
-        let base = base_of(&cut);
-        let outline = Arc::new(Outline { bytes, base, parts: cut.parts });
-        let mut known = self.0.lock();
-        *known = known.split_off(&base);
-        known.insert(cut.point.record, outline.clone());
-        outline
-    }
-
-    fn get(&self, id: Id) -> Option<Arc<Outline>> {
-        self.0.lock().get(&id).cloned()
-    }
-}
-
-/// The record of a cut's base.
-pub(super) fn base_of(cut: &Cut) -> Id {
-    Id { sequence: cut.base, ..cut.point.record }
-}
+/// Indexes that are read at once, and listings.
+const CONCURRENCY: usize = 16;
+/// The objects of about this many records fill a page of a listing.
+const LISTED_RECORDS: u64 = if cfg!(test) { 4 } else { 1000 };
 
 impl Archive {
-    /// Checks that the objects of a state exist, and have the right sizes. It reads only the records that this value
-    /// and its clones have neither written nor checked before.
-    pub(super) async fn check_complete(&self, last: Id) -> Result<()> {
-        let base = match self.outlines.get(last) {
-            Some(outline) => outline.base,
-            None => base_of(&self.cut(last).await?),
-        };
-        let before_base = Id { sequence: base.sequence.saturating_sub(1), ..base }.name();
-        let base_name = base.name();
-        let (records, parts) =
-            tokio::try_join!(self.sizes(RECORDS, &before_base), self.sizes(PARTS, &base_name))?;
-        let ids = (base.sequence..=last.sequence).map(|sequence| Id { sequence, ..last });
-        let outlines: Vec<Arc<Outline>> = stream::iter(ids)
-            .map(|id| self.outline(id, base, records.get(&id.name()).copied()))
-            .buffered(CONCURRENCY)
-            .try_collect()
-            .await?;
-        for part in outlines.iter().flat_map(|outline| &outline.parts) {
-            let cause = match parts.get(&part.name) {
-                Some(bytes) if *bytes == part.bytes => continue,
-                Some(_) => "has the wrong size",
-                None => "is missing",
-            };
-            return Err(self.damaged(&format!("{PARTS}/{}", part.name), cause));
+    /// The manifest of a record, with the parts of all its runs.
+    pub(super) async fn manifest(&self, cut: &Cut) -> Result<Manifest> {
+        if let Some(link) = &cut.link {
+            return self.read_chain(cut, link.base).await;
         }
+        let mut manifest = cut.manifest.clone().unwrap_or_default();
+        let indexes = Vec::from_iter(manifest.runs().filter_map(|run| run.index.clone()));
+        let read = stream::iter(indexes).map(|index| self.read_index(index));
+        let listed: Vec<Vec<Part>> = read.buffered(CONCURRENCY).try_collect().await?;
+        for (run, parts) in manifest.runs_mut().filter(|run| run.index.is_some()).zip(listed) {
+            run.parts = parts;
+        }
+        Ok(manifest)
+    }
+
+    async fn read_index(&self, index: Index) -> Result<Vec<Part>> {
+        let object = format!("{PARTS}/{}", index.name);
+        match self.read::<Vec<Part>>(&object).await? {
+            Some(parts) if parts.iter().all(Part::is_valid) => Ok(parts),
+            Some(_) => Err(self.damaged(&object, "is invalid")),
+            None => Err(self.damaged(&object, "is missing")),
+        }
+    }
+
+    /// Checks that the objects of a manifest exist, and have the right sizes. The indexes of a chain are its records.
+    pub(super) async fn check_complete(&self, manifest: &Manifest, is_chained: bool) -> Result<()> {
+        let parts = manifest.runs().flat_map(|run| &run.parts);
+        let mut parts = Vec::from_iter(parts.map(|part| (part.name.as_str(), part.bytes)));
+        let indexes = manifest.runs().filter_map(|run| run.index.as_ref());
+        let mut indexes = Vec::from_iter(indexes.map(|index| (index.name.as_str(), index.bytes)));
+        if !is_chained {
+            parts.append(&mut indexes);
+        }
+        tokio::try_join!(self.check_sizes(RECORDS, indexes), self.check_sizes(PARTS, parts))?;
         Ok(())
     }
 
-    /// As [`check_complete`](Archive::check_complete), but reads all records again, and so finds any corrupt one.
-    pub(super) async fn check_intact(&self, last: Id) -> Result<()> {
-        self.chain(last).await?;
-        self.check_complete(last).await
+    /// As [`check_complete`](Archive::check_complete), but reads the record and the indexes again, and so finds a corrupt one.
+    pub(super) async fn check_intact(&self, record: Id) -> Result<()> {
+        let cut = self.cut(record).await?;
+        self.check_complete(&self.manifest(&cut).await?, cut.link.is_some()).await
     }
 
-    /// Reads a record, unless it is known and `listed` with the same size.
-    async fn outline(&self, id: Id, base: Id, listed: Option<u64>) -> Result<Arc<Outline>> {
-        let bytes = listed.ok_or_else(|| self.damaged(&id.object(), "is missing"))?;
-        let outline = match self.outlines.get(id).filter(|known| known.bytes == bytes) {
-            Some(known) => known,
-            None => self.outlines.insert(self.cut(id).await?, bytes),
+    /// A base may be months older than the increments, so the objects between them are not listed.
+    async fn check_sizes(&self, folder: &str, mut objects: Vec<(&str, u64)>) -> Result<()> {
+        objects.sort_unstable();
+        let are_close = |one: &(&str, u64), next: &(&str, u64)| {
+            Id::of_object(one.0).zip(Id::of_object(next.0)).is_some_and(|(one, next)| {
+                one.epoch == next.epoch && next.sequence - one.sequence <= LISTED_RECORDS
+            })
         };
-        if outline.base != base {
-            return Err(self.damaged(&id.object(), "does not belong to the records after it"));
+        let checks = objects.chunk_by(are_close).map(|range| self.check_range(folder, range));
+        stream::iter(Vec::from_iter(checks)).buffered(CONCURRENCY).try_collect().await
+    }
+
+    /// Checks objects that are sorted by name, with one listing.
+    async fn check_range(&self, folder: &str, objects: &[(&str, u64)]) -> Result<()> {
+        let Some(((first, _), (last, _))) = objects.first().zip(objects.last()) else {
+            return Ok(());
+        };
+        let before = first.get(..first.len().saturating_sub(1)).unwrap_or_default();
+        let sizes = self.sizes(folder, before, last).await?;
+        for &(name, bytes) in objects {
+            let cause = match sizes.get(name) {
+                Some(found) if *found == bytes => continue,
+                Some(_) => "has the wrong size",
+                None => "is missing",
+            };
+            return Err(self.damaged(&format!("{folder}/{name}"), cause));
         }
-        Ok(outline)
+        Ok(())
     }
 }

@@ -1,7 +1,6 @@
 //! Appends records to the epoch that a cluster has claimed.
 //!
-//! Keys are uploaded under unique names, and count only once a record lists them. After any error the writer reads the head
-//! again, because a write whose reply was lost may have succeeded.
+//! After any error the writer reads the head again, because a write whose reply was lost may have succeeded.
 
 use std::time::Duration;
 
@@ -10,15 +9,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::objects::{
-    Cut, HEARTBEATS, Heartbeat, Id, MAX_INCREMENTS, PARTS, Part, Point, Positions, Record, encode,
-    epoch_name,
-};
-use super::{Archive, HEARTBEAT, Head, parts};
-use crate::backup::{Block, Header};
+use super::chain::{Link, MAX_INCREMENTS};
+use super::compaction::Background;
+use super::manifest::{Index, MAX_RUNS, Manifest, Recovery, Run, elapsed_of};
+use super::objects::{Cut, HEARTBEATS, Heartbeat, Id, Point, Positions, encode, epoch_name};
+use super::{Archive, HEARTBEAT, Head, Upload};
+use crate::backup::Header;
 
-/// A part is uploaded once it has this size.
-const PART_BYTES: usize = 4 * 1024 * 1024;
 /// Lets the heartbeat of a round that is due at the same time go first.
 const HEARTBEAT_DELAY: Duration = Duration::from_secs(1);
 /// Google Cloud Storage and R2 accept one write a second to an object.
@@ -26,48 +23,102 @@ const HEARTBEAT_GAP: Duration = Duration::from_secs(1);
 
 /// One process's access to its cluster's epoch.
 pub struct Epoch {
-    archive: Archive,
+    pub(super) archive: Archive,
     number: u64,
     joins: bool,
-    state: Mutex<State>,
+    pub(super) state: Mutex<State>,
     /// When the last heartbeat was written. Locked during one, so that they arrive in order.
     beaten: tokio::sync::Mutex<Option<Instant>>,
     /// A heartbeat was left to [`keep_alive`](Epoch::keep_alive), because it came too soon after another.
     postponed: Notify,
 }
 
-struct State {
+pub(super) struct State {
     /// The last record, with its point brought up to date.
-    last: Option<Cut>,
-    /// Whether one of the objects that it needs is missing.
-    is_damaged: bool,
+    pub(super) last: Option<Cut>,
+    /// Its runs, if the next record may build on them.
+    pub(super) manifest: Option<Manifest>,
+    pub(super) background: Background,
+    pub(super) has_merge_failed: bool,
 }
 
-/// The keys of the next record.
-pub struct Upload<'a> {
-    epoch: &'a Epoch,
-    id: Id,
-    is_base: bool,
-    nonce: u64,
-    pending: Vec<u8>,
-    parts: Vec<Part>,
-    omitted: u64,
+/// What the next record says.
+pub struct NextRecord {
+    /// The state has every write before the time in this header, and none that began after `taken_ms`.
+    pub header: Header,
+    /// In Unix milliseconds.
+    pub taken_ms: u64,
+    /// The state of each partition.
+    pub positions: Positions,
+    /// As in [`Point`].
+    pub is_final: bool,
+    /// As in [`Point`].
+    pub stop: u64,
+    /// All keys of some partitions. It must have every partition unless there is a [`previous`](Epoch::previous) record.
+    pub base: Option<Run>,
+    /// The keys of the other partitions that have changed since that record.
+    pub increment: Option<Run>,
+}
+
+impl NextRecord {
+    /// A record that is not final and has no new run.
+    pub fn new(header: Header, positions: Positions, taken_ms: u64) -> NextRecord {
+        NextRecord {
+            header,
+            taken_ms,
+            positions,
+            is_final: false,
+            stop: 0,
+            base: None,
+            increment: None,
+        }
+    }
 }
 
 impl Epoch {
-    /// `joins` is whether the cluster has `join` addresses or several members.
+    /// `joins` is whether the cluster has `join` addresses or several members. Without [`resume`](Epoch::resume), the next
+    /// record must be a base.
     pub fn new(archive: Archive, head: Head, joins: bool) -> Epoch {
         let last =
             head.cut.clone().zip(head.point().cloned()).map(|(cut, point)| Cut { point, ..cut });
-        let state = Mutex::new(State { last, is_damaged: false });
         Epoch {
             archive,
             number: head.epoch,
             joins,
-            state,
+            state: Mutex::new(State {
+                last,
+                manifest: None,
+                background: Background::Idle,
+                has_merge_failed: false,
+            }),
             beaten: Default::default(),
             postponed: Notify::new(),
         }
+    }
+
+    /// Reads what the next record needs to build on the last. Returns the error that names a missing or corrupt object.
+    pub async fn resume(&self) -> Result<Option<Error>> {
+        let Some(last) = self.state.lock().last.clone() else { return Ok(None) };
+        let read = self.archive.manifest(&last).await;
+        self.note_damage(read.map(|manifest| self.state.lock().manifest = Some(manifest)))
+    }
+
+    /// Writes the epoch's first record with the runs of its predecessor's last state, from which the cluster has been
+    /// recovered after `downtime_ms`. Returns false if that state cannot be built on.
+    pub async fn inherit(&self, point: &Point, downtime_ms: u64, next: NextRecord) -> Result<bool> {
+        let cut = self.archive.cut(point.record).await?;
+        let has_same_roots = cut.header.settings.partitions == next.header.settings.partitions;
+        if cut.link.is_some() || next.header.is_chained() || !has_same_roots {
+            return Ok(false);
+        }
+        let mut manifest = self.archive.manifest(&cut).await?;
+        let elapsed = elapsed_of(&point.positions);
+        manifest.recoveries.push(Recovery { epoch: point.record.epoch, elapsed, downtime_ms });
+        if manifest.recoveries.len() > MAX_RUNS {
+            return Ok(false);
+        }
+        self.state.lock().manifest = Some(manifest);
+        self.commit(next).await.map(|()| true)
     }
 
     /// The latest state that this epoch has.
@@ -75,34 +126,29 @@ impl Epoch {
         self.state.lock().last.as_ref().map(|cut| cut.point.clone())
     }
 
-    /// The header and positions of the last record, unless the next must be a base.
+    /// The header and positions of the last record, unless the next must be a base of all partitions.
     pub fn previous(&self) -> Option<(Header, Positions)> {
         let state = self.state.lock();
-        let last = state.last.as_ref().filter(|_| !state.is_damaged)?;
-        let has_room = last.point.record.sequence - last.base < MAX_INCREMENTS;
+        let (last, manifest) = state.last.as_ref().zip(state.manifest.as_ref())?;
+        let has_room = match &last.link {
+            Some(link) => {
+                last.header.is_chained() && last.point.sequence() - link.base < MAX_INCREMENTS
+            }
+            // A record adds at most one base and one increment, and the base of a compaction.
+            None => manifest.runs().count() + 3 <= MAX_RUNS,
+        };
         has_room.then(|| (last.header.clone(), last.point.positions.clone()))
     }
 
-    /// Whether the increments have become larger than their base.
-    pub fn is_outweighed(&self) -> bool {
-        self.state.lock().last.as_ref().is_some_and(|cut| cut.increment_bytes > cut.base_bytes)
+    pub(super) fn next_id(&self) -> Id {
+        let last = self.state.lock().last.as_ref().map_or(0, |cut| cut.point.sequence());
+        Id { epoch: self.number, sequence: last + 1 }
     }
 
-    /// Begins the next record. An increment needs a [`previous`](Epoch::previous) one.
-    pub fn upload(&self, is_base: bool) -> Upload<'_> {
-        let last = self.state.lock().last.as_ref().map_or(0, |cut| cut.point.record.sequence);
-        let id = Id { epoch: self.number, sequence: last + 1 };
-        // Another attempt or another node may upload for the same id, and must not replace these parts.
-        let nonce = rand::random();
-        Upload {
-            epoch: self,
-            id,
-            is_base,
-            nonce,
-            pending: Vec::new(),
-            parts: Vec::new(),
-            omitted: 0,
-        }
+    /// Begins a run of the next record.
+    pub fn upload(&self) -> Upload {
+        let next = self.next_id();
+        Upload::new(self.archive.clone(), next, next)
     }
 
     /// Records that no key has changed until a later instant.
@@ -183,11 +229,15 @@ impl Epoch {
 
     /// As [`audit`](Epoch::audit), but only by names and sizes, which is quick enough for a stop.
     pub async fn audit_sizes(&self) -> Result<Option<Error>> {
-        let Some(point) = self.point() else { return Ok(None) };
-        self.note_damage(self.archive.check_complete(point.record).await)
+        let (manifest, is_chained) = {
+            let state = self.state.lock();
+            (state.manifest.clone(), state.last.as_ref().is_some_and(|cut| cut.link.is_some()))
+        };
+        let Some(manifest) = manifest else { return Ok(None) };
+        self.note_damage(self.archive.check_complete(&manifest, is_chained).await)
     }
 
-    fn note_damage(&self, checked: Result<()>) -> Result<Option<Error>> {
+    pub(super) fn note_damage(&self, checked: Result<()>) -> Result<Option<Error>> {
         match checked {
             Err(error) if error.kind() == Kind::Corruption => {
                 self.set_damaged();
@@ -197,109 +247,108 @@ impl Epoch {
         }
     }
 
-    /// Makes the next record a base.
-    pub fn set_damaged(&self) {
-        self.state.lock().is_damaged = true;
+    /// Makes the next record a base of all partitions.
+    fn set_damaged(&self) {
+        self.state.lock().manifest = None;
     }
 
     /// Whether that base is outstanding.
     pub fn is_damaged(&self) -> bool {
-        self.state.lock().is_damaged
+        let state = self.state.lock();
+        state.last.is_some() && state.manifest.is_none()
     }
 
     fn overtaken(&self) -> Error {
         self.archive.named(Error::new(Kind::Conflict, "another node has written to the archive"))
     }
-}
 
-impl Upload<'_> {
-    /// Adds a block. They must be in the order of their partitions and keys.
-    pub async fn add(&mut self, partition: u16, block: &Block) -> Result<()> {
-        self.omitted += block.totals.omitted;
-        if block.totals.keys > 0 {
-            parts::append(&mut self.pending, partition, block);
-        }
-        if self.pending.len() >= PART_BYTES { self.flush().await } else { Ok(()) }
-    }
-
-    async fn flush(&mut self) -> Result<()> {
-        let bytes = std::mem::take(&mut self.pending);
-        if bytes.is_empty() {
-            return Ok(());
-        }
-        let name = format!("{}-{:016x}-{}", self.id.name(), self.nonce, self.parts.len());
-        let object = format!("{PARTS}/{name}");
-        self.parts.push(Part { name, bytes: bytes.len() as u64, checksum: crc32c::crc32c(&bytes) });
-        self.epoch.archive.put(&object, bytes.into()).await
-    }
-
-    /// Deletes what has been uploaded, as far as the archive allows.
-    pub async fn abandon(self) {
-        let names = Vec::from_iter(self.parts.into_iter().map(|part| part.name));
-        drop(tokio::time::timeout(HEARTBEAT, self.epoch.archive.delete(PARTS, &names)).await);
-    }
-
-    /// Writes the record of a state between the header's time and `taken_ms`.
+    /// Writes the next record.
     ///
     /// # Errors
     /// `Conflict` if another node has written that record, or the epoch is no longer the latest.
-    pub async fn commit(
-        mut self,
-        header: Header,
-        positions: Positions,
-        taken_ms: u64,
-        is_final: bool,
-    ) -> Result<()> {
-        let epoch = self.epoch;
-        let is_first = epoch.point().is_none();
-        // A reader takes a record without a heartbeat for damage.
-        let prepared = match self.flush().await {
-            Ok(()) if is_first => epoch.beat_once().await,
-            flushed => flushed,
+    pub async fn commit(&self, next: NextRecord) -> Result<()> {
+        let id = self.next_id();
+        let own = next.base.iter().chain(&next.increment);
+        let own_parts = Vec::from_iter(own.flat_map(|run| run.parts.clone()));
+        let prepared = async {
+            // A reader takes a record without a heartbeat for damage.
+            if id.sequence == 1 {
+                self.beat_once().await?;
+            }
+            let is_whole = next.is_whole();
+            let (cut, manifest) = self.prepare(id, next)?;
+            Ok((cut.encode()?, cut, manifest, is_whole))
         };
-        if let Err(error) = prepared {
-            self.abandon().await;
-            return Err(error);
-        }
-        let point = Point { record: self.id, time_ms: header.created_ms, positions, is_final };
-        let bytes = self.parts.iter().map(|part| part.bytes).sum();
-        let parts = self.parts.clone();
-        let earlier = epoch.state.lock().last.clone().filter(|_| !self.is_base);
-        let cut = match earlier {
-            Some(last) => Cut {
-                point,
-                taken_ms,
-                header,
-                parts,
-                increment_bytes: last.increment_bytes + bytes,
-                ..last
-            },
-            None => {
-                let base = self.id.sequence;
-                let omitted = self.omitted;
-                Cut {
-                    point,
-                    taken_ms,
-                    header,
-                    parts,
-                    base,
-                    base_bytes: bytes,
-                    increment_bytes: 0,
-                    omitted,
-                }
+        let (encoded, cut, mut manifest, is_whole) = match prepared.await {
+            Ok(prepared) => prepared,
+            Err(error) => {
+                self.archive.discard(own_parts.into_iter()).await;
+                return Err(error);
             }
         };
-        let record = encode(&Record::Cut(Box::new(cut.clone())))?;
+        let bytes = encoded.len() as u64;
         // After an error the parts stay, because the record that names them may have been written.
-        if !epoch.archive.create(&self.id.object(), record).await? {
-            self.abandon().await;
-            return Err(epoch.overtaken());
+        if !self.archive.create(&id.object(), encoded).await? {
+            self.archive.discard(own_parts.into_iter()).await;
+            return Err(self.overtaken());
+        }
+        for own in manifest.runs_mut().filter(|run| cut.link.is_some() && run.record == id) {
+            own.index = Some(Index { name: id.name(), bytes });
         }
         {
-            let mut state = epoch.state.lock();
-            state.is_damaged &= !self.is_base;
+            let mut state = self.state.lock();
+            // An audit may have found damage meanwhile.
+            if is_whole || state.manifest.is_some() {
+                state.manifest = Some(manifest);
+            }
             state.last = Some(cut);
         }
-        epoch.beat_soon().await
+        self.beat_soon().await
+    }
+
+    /// The next record, and its manifest with the parts of all runs.
+    fn prepare(&self, id: Id, next: NextRecord) -> Result<(Cut, Manifest)> {
+        let mut state = self.state.lock();
+        let is_whole = next.is_whole();
+        let NextRecord { header, taken_ms, positions, is_final, stop, base, increment } = next;
+        let mut manifest = match &state.manifest {
+            _ if is_whole => Manifest::default(),
+            Some(manifest) => manifest.clone(),
+            None => {
+                let cause = "an object was lost while an increment was uploaded; a base follows";
+                return Err(self.archive.named(Error::new(Kind::Unavailable, cause)));
+            }
+        };
+        state.background.add_result(&mut manifest, &header, is_whole);
+        if let Some(base) = base {
+            manifest.add_base(base, &header);
+        }
+        manifest.increments.extend(increment.filter(|run| !run.parts.is_empty()));
+        let mut cut = Cut {
+            point: Point { record: id, time_ms: header.created_ms, positions, is_final, stop },
+            taken_ms,
+            header,
+            link: None,
+            manifest: None,
+            bytes: 0,
+        };
+        if cut.header.is_chained() {
+            cut.link = Some(Link::of(&manifest, id));
+            if !manifest.runs().any(|run| run.record == id) {
+                // The later records of the chain need this one too.
+                manifest.increments.push(Run::empty(id));
+            }
+        } else {
+            let listed = cut.manifest.insert(manifest.clone());
+            listed.runs_mut().filter(|run| run.index.is_some()).for_each(|run| run.parts.clear());
+        }
+        Ok((cut, manifest))
+    }
+}
+
+impl NextRecord {
+    /// Whether it needs no earlier run.
+    fn is_whole(&self) -> bool {
+        self.base.as_ref().is_some_and(|base| base.elapsed.keys().eq(self.positions.keys()))
     }
 }

@@ -1,18 +1,20 @@
-//! Downloads a state of an archive into a backup file, and checks every object on the way.
+//! Downloads a state of an archive into a backup file, or some of its increments, and checks every object on the way.
 
 use std::fs::File;
 use std::io::Seek;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
-use kvcore_types::{Error, Kind, Result};
+use kvcore_types::{Kind, Result};
 use tokio::sync::Semaphore;
 
 use super::files::{scratch_error, scratch_file};
-use super::merge::Spool;
-use super::objects::{PARTS, Part, Point};
+use super::manifest::{Manifest, Run};
+use super::merge::{Backup, Changes, Order};
+use super::objects::{PARTS, Part, Point, Positions};
 use super::{Archive, blocking};
 use crate::backup::{Destination, Header, Writer};
 
@@ -20,60 +22,80 @@ use crate::backup::{Destination, Header, Writer};
 const CONCURRENCY: usize = 16;
 const WINDOW_KIB: u64 = 16 * 1024;
 
-impl Archive {
-    /// Returns an unnamed file in the directory `scratch`.
-    pub async fn fetch(&self, point: &Point, scratch: PathBuf) -> Result<File> {
-        let chain = self.chain(point.record).await?;
-        let (Some((base, increments)), Some(last)) = (chain.split_first(), chain.last()) else {
-            return Err(Error::internal("a state has no record"));
-        };
-        let dir = scratch.clone();
-        let (spooled, mut file) =
-            blocking(move || Ok((scratch_file(&dir)?, scratch_file(&dir)?))).await?;
+/// Receives the size of each part that has been downloaded.
+type OnPart<'a> = &'a (dyn Fn(u64) + Sync);
 
-        let mut steps = Vec::new();
-        for cut in increments {
-            let mut begins = Some(cut.point.positions.clone());
-            steps.extend(cut.parts.iter().map(|part| (part.clone(), begins.take())));
-        }
-        let spool = Spool::new(spooled, point.positions.clone());
-        let spool = self.feed(spool, steps, &scratch, |spool, begins, part| {
-            begins.into_iter().for_each(|positions| spool.begin(positions));
-            spool.add(part)
-        });
-        let spool = spool.await?;
+impl Archive {
+    /// Returns an unnamed file in the directory `scratch`. `progress` gets the bytes that are done, and their total.
+    pub async fn fetch(
+        &self,
+        point: &Point,
+        scratch: PathBuf,
+        progress: &(dyn Fn(u64, u64) + Sync),
+    ) -> Result<File> {
+        let cut = self.cut(point.record).await?;
+        let manifest = self.manifest(&cut).await?;
+        let total = manifest.base_bytes() + manifest.increment_bytes();
+        let done = AtomicU64::new(0);
+        let on_part = |bytes| progress(done.fetch_add(bytes, Ordering::Relaxed) + bytes, total);
 
         // A heartbeat may have confirmed the state after its record, and the merge counts the TTLs from that instant.
-        let header = Header { created_ms: point.time_ms, ..last.header.clone() };
+        let header = Header { created_ms: point.time_ms, ..cut.header };
+        let state = (&manifest, &header, &point.positions);
+        let changes =
+            self.sort(state, &manifest.increments, Order::ByOwner, &scratch, &on_part).await?;
+        let dir = scratch.clone();
+        let mut file = blocking(move || scratch_file(&dir)).await?;
         let output = file.try_clone()?;
-        let positions = base.point.positions.clone();
-        let omitted = base.omitted;
-        let merge = blocking(move || {
+        let omitted = manifest.omitted();
+        let backup = blocking(move || {
             let mut writer = Writer::open(Destination::Stream(Box::new(output)))?;
             writer.begin(header)?;
-            spool.merge(positions, writer, omitted)
+            changes.into_backup(writer, omitted)
         });
-        let merge = merge.await.map_err(|error| scratch_error(error, &scratch))?;
-        let steps = Vec::from_iter(base.parts.iter().map(|part| (part.clone(), ())));
-        let merge = self.feed(merge, steps, &scratch, |merge, (), part| merge.add(part)).await?;
+        let backup = backup.await.map_err(|error| scratch_error(error, &scratch))?;
+        let backup = self.feed(backup, &manifest.bases, &scratch, &on_part, Backup::add).await?;
         let finished =
-            blocking(move || merge.finish().and_then(|()| Ok(file.rewind()?)).map(|()| file));
+            blocking(move || backup.finish().and_then(|()| Ok(file.rewind()?)).map(|()| file));
         finished.await.map_err(|error| scratch_error(error, &scratch))
     }
 
-    /// Passes parts in order to `add`, on a thread that may block, and downloads the next ones meanwhile.
-    async fn feed<T: Send + 'static, S: Send + 'static>(
+    /// Downloads increments of a state, and sorts their keys in a file in `scratch`.
+    pub(super) async fn sort(
+        &self,
+        (manifest, header, positions): (&Manifest, &Header, &Positions),
+        increments: &[Run],
+        order: Order,
+        scratch: &Path,
+        on_part: OnPart<'_>,
+    ) -> Result<Changes> {
+        let dir = scratch.to_owned();
+        let file = blocking(move || scratch_file(&dir)).await?;
+        let changes = Changes::new(manifest, header, positions, order, file);
+        let add = |changes: &mut Changes, _, run: &Run, part: &[u8]| changes.add(run, part);
+        self.feed(changes, increments, scratch, on_part, add).await
+    }
+
+    /// Passes the parts of runs in order to `add`, on a thread that may block, and downloads the next ones meanwhile. Each
+    /// comes with its run, and the position of that in `runs`.
+    async fn feed<T: Send + 'static>(
         &self,
         mut target: T,
-        steps: Vec<(Part, S)>,
+        runs: &[Run],
         scratch: &Path,
-        add: fn(&mut T, S, &[u8]) -> Result<()>,
+        on_part: OnPart<'_>,
+        add: fn(&mut T, u16, &Run, &[u8]) -> Result<()>,
     ) -> Result<T> {
+        let mut steps = Vec::new();
+        for (position, run) in (0..=u16::MAX).zip(runs) {
+            let shared = Arc::new(run.clone());
+            steps.extend(run.parts.iter().map(|part| (part.clone(), (position, shared.clone()))));
+        }
         let window = Arc::new(Semaphore::new(WINDOW_KIB as usize));
         let archive = self.clone();
         let (sender, mut downloaded) = tokio::sync::mpsc::channel(1);
         // Permits are taken in order, so a later part cannot take that of an earlier one.
-        let admitted = stream::iter(steps).then(move |(part, step): (Part, S)| {
+        let admitted = stream::iter(steps).then(move |(part, step): (Part, (u16, Arc<Run>))| {
             let archive = archive.clone();
             let window = window.clone();
             // Capped, because a part that is larger than the window would wait forever.
@@ -92,9 +114,11 @@ impl Archive {
             std::future::pending().await
         };
         let consume = async {
-            while let Some((bytes, name, step, _permit)) = downloaded.recv().await {
+            while let Some((bytes, name, (position, run), _permit)) = downloaded.recv().await {
                 let bytes = bytes?;
-                let added = blocking(move || add(&mut target, step, &bytes).map(|()| target));
+                on_part(bytes.len() as u64);
+                let added =
+                    blocking(move || add(&mut target, position, &run, &bytes).map(|()| target));
                 target = added.await.map_err(|error| match error.kind() {
                     Kind::Corruption => {
                         self.damaged(&format!("{PARTS}/{name}"), "is invalid").because(error)

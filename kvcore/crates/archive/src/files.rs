@@ -82,7 +82,7 @@ async fn download_state(archive: &Archive, time_ms: Option<u64>) -> Result<File>
             );
             kvcore_runtime::spawn_blocking(move || warn_of_usage(&chosen)).await.unwrap_or(());
         }
-        match archive.fetch(&point, std::env::temp_dir()).await {
+        match archive.fetch(&point, std::env::temp_dir(), &|_, _| ()).await {
             Err(error) if error.kind() == Kind::Corruption => {
                 if !archive.has_expired(point.record).await? {
                     return Err(error);

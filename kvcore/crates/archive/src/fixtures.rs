@@ -39,7 +39,8 @@ pub fn header(cluster: u128, created_ms: u64) -> Header {
 
 /// The last state before a time, or the latest.
 pub async fn read(archive: &Archive, time_ms: Option<u64>) -> Result<Contents> {
-    let file = archive.fetch(&archive.point_at(time_ms).await?, std::env::temp_dir()).await?;
+    let point = archive.point_at(time_ms).await?;
+    let file = archive.fetch(&point, std::env::temp_dir(), &|_, _| ()).await?;
     let mut contents = Vec::new();
     Reader::new(Box::new(file), 0)?.read_all(&mut |records, _| {
         contents.extend(records.iter().map(|record| {

@@ -60,6 +60,11 @@ impl Head {
         self.cut.as_ref().is_some_and(|cut| cut.point.is_final)
     }
 
+    /// The number of the stop in the epoch's last record.
+    pub fn stop(&self) -> u64 {
+        self.cut.as_ref().map_or(0, |cut| cut.point.stop)
+    }
+
     /// Whether no cluster has had the archive before.
     pub fn is_first(&self) -> bool {
         self.epoch == 1

@@ -1,16 +1,13 @@
 //! Finds the earlier states of an archive, and deletes those that are too old.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
 use kvcore_types::{Error, Kind, Result};
 
-use super::audit::base_of;
-use super::objects::{Cut, HEARTBEATS, Id, PARTS, Point, RECORDS, Record, epoch_name};
+use super::objects::{Cut, HEARTBEATS, Id, PARTS, Point, RECORDS, Record, parse_number};
 use super::{Archive, show_time};
 
-/// Records that are read at once.
-const CONCURRENCY: usize = 16;
 /// How often a search begins, if old records are deleted during it.
 const SEARCHES: usize = 3;
 /// Lets a deletion that has reached a state's records finish them.
@@ -95,26 +92,6 @@ impl Archive {
         }
     }
 
-    /// The base of a record, and the increments up to it.
-    pub(super) async fn chain(&self, last: Id) -> Result<Vec<Cut>> {
-        let end = self.cut(last).await?;
-        let ids = (end.base..last.sequence).map(|sequence| Id { sequence, ..last });
-        let mut chain: Vec<Cut> =
-            stream::iter(ids).map(|id| self.cut(id)).buffered(CONCURRENCY).try_collect().await?;
-        let fits = |cut: &Cut| {
-            (cut.base, &cut.header.cluster) == (end.base, &end.header.cluster)
-                && cut.point.positions.keys().eq(end.point.positions.keys())
-        };
-        if let Some(stranger) = chain.iter().find(|cut| !fits(cut)) {
-            return Err(self.damaged(
-                &stranger.point.record.object(),
-                "does not belong to the records after it",
-            ));
-        }
-        chain.push(end);
-        Ok(chain)
-    }
-
     /// Whether retention has deleted a state. Unlike damage, it leaves only later records.
     pub(super) async fn has_expired(&self, state: Id) -> Result<bool> {
         let mut ids = self.record_ids().await?;
@@ -132,26 +109,41 @@ impl Archive {
     /// `PermissionDenied` if the store refuses deletes, each time until it allows them.
     pub async fn prune(&self, time_ms: u64) -> Result<()> {
         if let Ok(cut) = self.search(time_ms).await? {
-            // The state at that time must stay restorable, and it needs all records from its base on.
-            self.delete_before(base_of(&cut)).await?;
+            self.delete_before(&cut).await?;
         }
         self.delete_checks().await
     }
 
-    async fn delete_before(&self, base: Id) -> Result<()> {
-        // Records first, so that none is left without its parts.
-        for (folder, first) in
-            [(RECORDS, base.name()), (PARTS, base.name()), (HEARTBEATS, epoch_name(base.epoch))]
-        {
-            let mut names = self.list(folder, "").await?;
-            let is_ours = |name: &str| {
-                name.get(..first.len()).is_some_and(|start| {
-                    Id::parse(start).is_some() || super::objects::parse_number(start).is_some()
-                })
-            };
-            names.retain(|name| *name < first && is_ours(name));
-            self.delete(folder, &names).await?;
+    /// Keeps the state of this record restorable. A later one needs only its objects, and newer ones.
+    async fn delete_before(&self, cut: &Cut) -> Result<()> {
+        let own = cut.point.record;
+        let first_record = cut.link.as_ref().map_or(own, |link| Id { sequence: link.base, ..own });
+        let uploading = cut.manifest.as_ref().and_then(|manifest| manifest.uploading);
+        let first_part = uploading.unwrap_or(first_record).min(first_record);
+        // By the names of their runs, which saves reading the indexes.
+        let mut used = BTreeSet::new();
+        for run in cut.manifest.iter().flat_map(|manifest| manifest.runs()) {
+            used.extend(run.parts.iter().map(|part| run_name(&part.name)));
+            used.extend(run.index.iter().map(|index| run_name(&index.name)));
         }
-        Ok(())
+        let is_before = |name: &str, first: Id| Id::of_object(name).is_some_and(|id| id < first);
+        // Records first, so that none is left without its parts.
+        self.delete_if(RECORDS, |name| is_before(name, first_record)).await?;
+        self.delete_if(PARTS, |name| is_before(name, first_part) && !used.contains(run_name(name)))
+            .await?;
+        let is_earlier = |name: &str| parse_number(name).is_some_and(|epoch| epoch < own.epoch);
+        self.delete_if(HEARTBEATS, is_earlier).await
     }
+
+    async fn delete_if(&self, folder: &str, is_unused: impl Fn(&str) -> bool) -> Result<()> {
+        let mut names = self.list(folder, "").await?;
+        names.retain(|name| is_unused(name));
+        self.delete(folder, &names).await
+    }
+}
+
+/// The name of an index, or that of a part without its number.
+fn run_name(name: &str) -> &str {
+    let end = name.match_indices('-').nth(2).map_or(name.len(), |(at, _)| at);
+    name.split_at(end).0
 }

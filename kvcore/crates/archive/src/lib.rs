@@ -5,8 +5,8 @@
 //! the store, the creation of an object only if it is absent, and so does not depend on clocks.
 //!
 //! A cluster writes only the *epoch* that it has *claimed*. An epoch is a sequence of numbered *records*. Each describes one
-//! instant of all partitions, and names the *parts*, the objects that hold its keys. A *base* has all keys, and an *increment*
-//! those that have changed since the record before. A *heartbeat* shows that the cluster is running, and names its last record.
+//! instant of all partitions, and its *manifest* lists the *runs* of keys that make up that state. A *base* has all keys of some
+//! partitions, and an *increment* those that have changed. A run is stored in *parts*. A *heartbeat* shows that the cluster is running, and names its last record.
 //!
 //! This crate reads and writes those objects. The node decides when (`node/lifecycle/archive/`). ADR 0036 has the whole protocol,
 //! and `docs/format.md` the encodings.
@@ -22,18 +22,21 @@
 //!
 //! # A record, from its upload to a recovery
 //!
-//! 1. The metadata leader starts an `Upload` (`epoch.rs`) and adds the blocks of each partition. They are uploaded in parts of
+//! 1. The metadata leader adds the changed keys of each partition to an `Upload` (`upload.rs`). They are uploaded in parts of
 //!    about 4 MiB under unique names (`parts.rs`).
-//! 2. `Upload::commit` creates the next record (`objects.rs`). If that exists, the store's copy is compared with it, because a
-//!    repeated request may have found its own write (`store/mod.rs`). A heartbeat and a check for a later epoch follow.
+//! 2. `Epoch::commit` (`epoch.rs`) adds that run to the manifest (`manifest.rs`), and creates the next record (`objects.rs`). If
+//!    that exists, the store's copy is compared with it, because a repeated request may have found its own write
+//!    (`store/mod.rs`). A heartbeat and a check for a later epoch follow.
 //! 3. A new cluster reads the latest claim, its heartbeat and its last record (`head.rs`).
-//! 4. It downloads that record's base and increments (`fetch.rs`), and merges them into a temporary backup file (`merge.rs`), so
+//! 4. It downloads that record's runs (`fetch.rs`), and merges them into a temporary backup file (`sorter.rs`, `merge.rs`), so
 //!    a recovery reads the same format as a restore.
 //! 5. Only then does it close the epoch and claim the next (`head.rs`), so a damaged archive is left unchanged.
 //!
 //! # Other modules
 //!
 //! - `store` reads and writes objects, and `checks` tests that a store honors conditional writes and allows deletes.
+//! - `compaction` replaces many runs by one, beside the writing of records.
+//! - `chain` has the records of version 1.
 //! - `audit` finds lost objects while the cluster can still write a new base.
 //! - `history` finds earlier states, and deletes those that are too old.
 //! - `salvage` keeps the data of the survivors of a lost quorum.
@@ -41,7 +44,9 @@
 
 mod audit;
 pub mod backup;
+mod chain;
 mod checks;
+mod compaction;
 mod epoch;
 mod fetch;
 mod files;
@@ -49,20 +54,26 @@ mod files;
 pub mod fixtures;
 mod head;
 mod history;
+mod manifest;
 mod marker;
 mod merge;
 mod objects;
 mod parts;
 mod salvage;
+mod sorter;
 mod store;
+mod upload;
 
-pub use epoch::{Epoch, Upload};
+pub use compaction::Compaction;
+pub use epoch::{Epoch, NextRecord};
 pub use files::{Staged, download, is_archived, no_history};
 pub use head::{HEARTBEAT, Head, SILENCE, Standing};
+pub use manifest::Run;
 pub use marker::CreatedArchive;
 pub use marker::create;
 pub use objects::{Claim, Point, Position, Positions};
 pub use store::Archive;
+pub use upload::Upload;
 
 use kvcore_types::{Error, Result};
 

@@ -20,9 +20,9 @@ async fn take_over(archive: &Archive, cluster: u128, time_ms: u64) -> Epoch {
     Epoch::new(archive.clone(), claimed.unwrap().unwrap(), false)
 }
 
-/// Writes a record of cluster 1 with one-letter keys. A capital letter is a tombstone. Each key has a TTL of 100 s.
+/// Writes a record of version 1 and cluster 1 with one-letter keys. A capital letter is a tombstone. Each key has a TTL of 100 s.
 async fn write(epoch: &Epoch, is_base: bool, time_ms: u64, keys: &str) -> Result<()> {
-    let mut upload = epoch.upload(is_base);
+    let mut upload = epoch.upload();
     let mut encoded = Vec::new();
     for letter in keys.bytes() {
         let key = &[letter.to_ascii_lowercase()];
@@ -33,7 +33,10 @@ async fn write(epoch: &Epoch, is_base: bool, time_ms: u64, keys: &str) -> Result
     upload
         .add(0, &Block::compress(&encoded, Totals { keys: keys.len() as u64, ..Totals::default() }))
         .await?;
-    upload.commit(header(1, time_ms), at(time_ms), time_ms, false).await
+    let mut next = NextRecord::new(header(1, time_ms), at(time_ms), time_ms);
+    let run = Some(upload.finish(&next.header, &next.positions).await?);
+    *(if is_base { &mut next.base } else { &mut next.increment }) = run;
+    epoch.commit(next).await
 }
 
 fn at(time_ms: u64) -> Positions {
@@ -170,6 +173,8 @@ async fn the_check_of_a_state_finds_each_missing_or_shortened_object() {
         write(&epoch, time_ms == 10, time_ms, changed).await.unwrap();
     }
     let last = epoch.point().unwrap().record;
+    let written = epoch.state.lock().manifest.clone().unwrap();
+    let read = archive.manifest(&archive.cut(last).await.unwrap()).await.unwrap();
     for file in files(dir.path()) {
         let name = file.strip_prefix(dir.path()).unwrap().to_str().unwrap();
         if !name.starts_with("records") && !name.starts_with("parts") {
@@ -177,23 +182,23 @@ async fn the_check_of_a_state_finds_each_missing_or_shortened_object() {
         }
         let intact = fs::read(&file).unwrap();
         // The writer remembers the records, and another process reads them.
-        for checker in [archive.clone(), Archive::open(dir.path()).await.unwrap()] {
+        for manifest in [&written, &read] {
             fs::remove_file(&file).unwrap();
-            let missing = checker.check_complete(last).await.unwrap_err();
+            let missing = archive.check_complete(manifest, true).await.unwrap_err();
             fs::write(&file, &intact[..intact.len() - 1]).unwrap();
-            for error in [missing, checker.check_complete(last).await.unwrap_err()] {
+            for error in [missing, archive.check_complete(manifest, true).await.unwrap_err()] {
                 assert_eq!(error.kind(), Kind::Corruption);
                 assert!(error.message().contains(name), "{name}: {error}");
             }
             fs::write(&file, &intact).unwrap();
-            checker.check_complete(last).await.unwrap();
+            archive.check_complete(manifest, true).await.unwrap();
         }
     }
 
     // The quick check does not read a record that the process has written.
     let record = dir.path().join(last.object());
     fs::write(&record, vec![0; fs::read(&record).unwrap().len()]).unwrap();
-    archive.check_complete(last).await.unwrap();
+    assert!(epoch.audit_sizes().await.unwrap().is_none());
     assert_eq!(archive.check_intact(last).await.unwrap_err().kind(), Kind::Corruption);
 }
 

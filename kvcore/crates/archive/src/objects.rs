@@ -8,10 +8,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Archive;
+use super::chain::{Link, MAX_INCREMENTS};
+use super::manifest::{MAX_RUNS, Manifest};
 use crate::backup::Header;
 
 const MAGIC: &str = "distkv-archive";
-const VERSION: u32 = 1;
+/// The version of a record with a manifest, and of all other objects.
+const VERSION: u32 = 2;
+const FIRST_VERSION: u32 = 1;
 
 pub(super) const EPOCHS: &str = "epochs";
 pub(super) const HEARTBEATS: &str = "heartbeats";
@@ -20,8 +24,6 @@ pub(super) const PARTS: &str = "parts";
 
 /// Numbers in names have this many digits, so that names sort by number.
 const DIGITS: usize = 12;
-/// The most increments on one base, which bounds the requests and the memory of a recovery.
-pub(super) const MAX_INCREMENTS: u64 = 1000;
 
 pub(super) fn epoch_name(epoch: u64) -> String {
     format!("{epoch:0DIGITS$}")
@@ -52,6 +54,11 @@ impl Id {
     pub(super) fn parse(name: &str) -> Option<Id> {
         let (epoch, sequence) = name.split_once('-')?;
         Some(Id { epoch: parse_number(epoch)?, sequence: parse_number(sequence)? })
+    }
+
+    /// The id with which the name of a record, a part or an index begins.
+    pub(super) fn of_object(name: &str) -> Option<Id> {
+        Id::parse(name.get(..2 * DIGITS + 1)?)
     }
 }
 
@@ -94,9 +101,17 @@ pub struct Point {
     pub(super) positions: Positions,
     /// Whether it has every write that its cluster has acknowledged at all.
     pub is_final: bool,
+    /// The number of the last stop that the cluster has completed or cancelled, from feature level 19.
+    #[serde(default)]
+    pub stop: u64,
 }
 
 impl Point {
+    /// The number of its record within the epoch.
+    pub fn sequence(&self) -> u64 {
+        self.record.sequence
+    }
+
     /// The same point, marked as a final record or not.
     pub fn with_final(self, is_final: bool) -> Point {
         Point { is_final, ..self }
@@ -126,21 +141,21 @@ pub(super) enum Record {
     },
 }
 
-/// A base, or the keys that have changed since the record before.
+/// The record of a state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Cut {
     pub(super) point: Point,
     /// The state has no write that began after this time.
     pub(super) taken_ms: u64,
-    /// The sequence number of its base, which may be its own.
-    pub(super) base: u64,
-    /// The size of the base, and of all increments on it up to this one.
-    pub(super) base_bytes: u64,
-    pub(super) increment_bytes: u64,
-    /// The leased keys, locks and elections that the base has left out.
-    pub(super) omitted: u64,
     pub(super) header: Header,
-    pub(super) parts: Vec<Part>,
+    /// It has either a link, in version 1, or a manifest.
+    #[serde(flatten)]
+    pub(super) link: Option<Link>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) manifest: Option<Manifest>,
+    /// The size of its object, once that has been read or written.
+    #[serde(skip)]
+    pub(super) bytes: u64,
 }
 
 /// An object with keys.
@@ -151,26 +166,50 @@ pub(super) struct Part {
     pub(super) checksum: u32,
 }
 
+impl Part {
+    pub(super) fn is_valid(&self) -> bool {
+        is_part_name(&self.name)
+    }
+}
+
+/// Retention deletes parts by the id in their names, and a name must not lead out of their folder.
+fn is_part_name(name: &str) -> bool {
+    Id::of_object(name).is_some()
+        && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}
+
 impl Cut {
     fn is_valid(&self, id: Id) -> bool {
-        // Retention deletes parts by the id in their names, and a name must not lead out of their folder.
-        let is_own = |part: &Part| {
-            let rest = part.name.strip_prefix(&id.name());
-            rest.is_some_and(|rest| {
-                rest.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
-            })
+        let has_valid_runs = match (&self.link, &self.manifest) {
+            (Some(link), None) => {
+                (1..=id.sequence).contains(&link.base)
+                    && id.sequence - link.base <= MAX_INCREMENTS
+                    && link.parts.iter().all(Part::is_valid)
+            }
+            (None, Some(manifest)) => {
+                let mut indexes = manifest.runs().filter_map(|run| run.index.as_ref());
+                manifest.runs().count().max(manifest.recoveries.len()) <= MAX_RUNS
+                    && manifest.runs().flat_map(|run| &run.parts).all(Part::is_valid)
+                    && indexes.all(|index| is_part_name(&index.name))
+            }
+            _ => false,
         };
-        self.point.record == id
-            && (1..=id.sequence).contains(&self.base)
-            && id.sequence - self.base <= MAX_INCREMENTS
-            && self.header.validate().is_ok()
-            && self.parts.iter().all(is_own)
+        self.point.record == id && self.header.validate().is_ok() && has_valid_runs
+    }
+
+    pub(super) fn encode(&self) -> Result<Bytes> {
+        let version = if self.link.is_some() { FIRST_VERSION } else { VERSION };
+        encode_as(version, &Record::Cut(Box::new(self.clone())))
     }
 }
 
 pub(super) fn encode(object: &impl Serialize) -> Result<Bytes> {
+    encode_as(FIRST_VERSION, object)
+}
+
+fn encode_as(version: u32, object: &impl Serialize) -> Result<Bytes> {
     let json = serde_json::to_string(object).map_err(std::io::Error::from)?;
-    Ok(format!("{MAGIC} {VERSION} {:08x}\n{json}", crc32c::crc32c(json.as_bytes())).into())
+    Ok(format!("{MAGIC} {version} {:08x}\n{json}", crc32c::crc32c(json.as_bytes())).into())
 }
 
 /// `None` if it is corrupt.
@@ -181,7 +220,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<Option<T>> {
         Some((version.parse::<u32>().ok()?, checksum, json))
     };
     let Some((version, checksum, json)) = fields() else { return Ok(None) };
-    if version != VERSION {
+    if !(FIRST_VERSION..=VERSION).contains(&version) {
         let message = "the archive has an unknown format version; use the version of distkv that wrote it, or a newer one";
         return Err(Error::new(Kind::Unsupported, message)
             .with("format", version)
@@ -195,19 +234,23 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<Option<T>> {
 pub(super) fn parse_any(bytes: &[u8]) {
     let line = format!("{MAGIC} {VERSION} {:08x}\n", crc32c::crc32c(bytes));
     for bytes in [bytes, &[line.as_bytes(), bytes].concat()] {
-        drop((decode::<Claim>(bytes), decode::<Heartbeat>(bytes)));
+        drop((decode::<Claim>(bytes), decode::<Heartbeat>(bytes), decode::<Vec<Part>>(bytes)));
         if let Ok(Some(Record::Cut(cut))) = decode(bytes) {
             cut.is_valid(cut.point.record);
         }
     }
-    str::from_utf8(bytes).ok().and_then(Id::parse);
+    str::from_utf8(bytes).ok().and_then(Id::of_object);
 }
 
 impl Archive {
     pub(super) async fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let Some(bytes) = self.get(name, 0).await? else { return Ok(None) };
-        let decoded = decode(&bytes).map_err(|error| self.named(error).with("object", name))?;
-        decoded.ok_or_else(|| self.damaged(name, "is corrupt")).map(Some)
+        let bytes = self.get(name, 0).await?;
+        bytes.map(|bytes| self.decode(name, &bytes)).transpose()
+    }
+
+    fn decode<T: DeserializeOwned>(&self, name: &str, bytes: &[u8]) -> Result<T> {
+        let decoded = decode(bytes).map_err(|error| self.named(error).with("object", name))?;
+        decoded.ok_or_else(|| self.damaged(name, "is corrupt"))
     }
 
     pub(super) async fn claim_of(&self, epoch: u64) -> Result<Claim> {
@@ -216,12 +259,16 @@ impl Archive {
     }
 
     pub(super) async fn record(&self, id: Id) -> Result<Record> {
-        match self.read(&id.object()).await? {
-            Some(Record::Cut(cut)) if !cut.is_valid(id) => {
-                Err(self.damaged(&id.object(), "is invalid"))
+        let name = id.object();
+        let bytes = self.get(&name, 0).await?.ok_or_else(|| self.damaged(&name, "is missing"))?;
+        let mut record = self.decode(&name, &bytes)?;
+        if let Record::Cut(cut) = &mut record {
+            if !cut.is_valid(id) {
+                return Err(self.damaged(&name, "is invalid"));
             }
-            found => found.ok_or_else(|| self.damaged(&id.object(), "is missing")),
+            cut.bytes = bytes.len() as u64;
         }
+        Ok(record)
     }
 
     pub(super) async fn cut(&self, id: Id) -> Result<Cut> {

@@ -20,7 +20,7 @@ impl Head {
 impl Archive {
     /// Checks that the objects of a state exist.
     pub async fn check_state(&self, point: &Point) -> Result<()> {
-        self.check_complete(point.record).await
+        self.check_intact(point.record).await
     }
 
     /// Opens the salvage of a cluster below its archive's `location`, and creates it if necessary. Returns its path or URL too.

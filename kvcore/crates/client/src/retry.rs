@@ -92,21 +92,17 @@ where
             Err(error) => error,
         };
         // Of the errors that are retried, only a timeout leaves the outcome unknown.
-        if error.kind() == Kind::Timeout {
-            maybe_applied = true;
-            // An early failure has another cause, such as a lost link or a leader change.
-            if attempt_started.elapsed() >= attempt_timeout {
-                attempt_timeout = timeouts.next().unwrap_or(attempt_timeout);
-            }
+        let is_timeout = error.kind() == Kind::Timeout;
+        maybe_applied |= is_timeout;
+        if error.is_blocked() && blocked == WhenBlocked::Return && !maybe_applied {
+            return Err(error);
         }
-        if error.is_blocked() {
-            if blocked == WhenBlocked::Return && !maybe_applied {
-                return Err(error);
-            }
-            // A coordinator gives up just before the attempt's timeout. A large transaction may need longer.
-            if attempt_started.elapsed() >= attempt_timeout.mul_f32(0.8) {
-                attempt_timeout = timeouts.next().unwrap_or(attempt_timeout);
-            }
+        // A node that waits for a transaction or the archive gives up just before the attempt's timeout, and may need longer.
+        // An early failure has another cause, such as a lost link or a leader change.
+        if (is_timeout || error.is_blocked())
+            && attempt_started.elapsed() >= attempt_timeout.mul_f32(0.8)
+        {
+            attempt_timeout = timeouts.next().unwrap_or(attempt_timeout);
         }
         let full = error.kind() == Kind::StorageFull && started.elapsed() < STORAGE_FULL_GRACE;
         if !is_retryable(error.kind()) && !full {
@@ -350,15 +346,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_that_needs_longer_than_the_first_attempt_succeeds() {
-        let attempt = |remaining: Duration| async move {
-            let votes = tokio::time::timeout(
-                remaining.mul_f32(0.9),
-                tokio::time::sleep(ATTEMPT_TIMEOUT * 3),
-            );
-            votes.await.map_err(|_| Error::locked())
-        };
-        run(ATTEMPT_TIMEOUT * 8, 1, attempt).await.unwrap();
+    async fn a_call_that_needs_longer_than_the_first_attempt_succeeds() {
+        for error in [Error::locked, || Error::new(Kind::Timeout, "the archive is slow")] {
+            let attempt = |remaining: Duration| async move {
+                let work = tokio::time::sleep(ATTEMPT_TIMEOUT * 3);
+                tokio::time::timeout(remaining.mul_f32(0.9), work).await.map_err(|_| error())
+            };
+            run(ATTEMPT_TIMEOUT * 8, 1, attempt).await.unwrap();
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,7 +13,9 @@ use kvcore_rpc::Pool;
 use kvcore_rpc::message::{CpuLoad, SplitProgress};
 use kvcore_runtime::{blocking_in_place, spawn_blocking};
 use kvcore_state::metadata::{Metadata, State};
-use kvcore_state::partition::{ChangeBudget, ExpiryLimit, ReadPools, Replica, ReplicaOptions};
+use kvcore_state::partition::{
+    ChangeBudget, ExpiryLimit, ReadPools, Replica, ReplicaOptions, StopSignal,
+};
 use kvcore_storage::engine::{keys, range_deletes};
 use kvcore_storage::wal::Tag;
 use kvcore_types::config::NodeConfig;
@@ -24,6 +26,7 @@ use tokio::time::Instant;
 
 use super::lease_marker::LeaseMarker;
 use super::local_read_metrics::LocalReadMetrics;
+use super::saved_changes;
 use super::storage::Storage;
 use super::storage::corruption::CorruptReplicas;
 
@@ -55,6 +58,9 @@ pub(super) struct Host {
     config: NodeConfig,
     /// `None` without an archive.
     changes: Option<ChangeBudget>,
+    /// The changed keys from the last run, of the replicas that have not started yet.
+    pub(super) saved_changes: Mutex<saved_changes::ByReplica>,
+    pub(super) signal: StopSignal,
     pool: Pool,
     storage: Arc<Storage>,
     env: Environment,
@@ -98,6 +104,8 @@ impl Host {
             usize::try_from(config.storage.memory_limit / CHANGES_DIVISOR).unwrap_or(usize::MAX);
         Ok(Host {
             changes: options.archive.location.as_ref().map(|_| ChangeBudget::new(tracked)),
+            saved_changes: Mutex::default(),
+            signal: StopSignal::default(),
             local_reads: LocalReadMetrics::new()
                 .map_err(|error| Error::internal("cannot create a metric").because(error))?,
             lease_marker: LeaseMarker::load(storage.directory()),
@@ -333,13 +341,34 @@ impl Host {
             reads: self.reads.clone(),
             expiry: self.expiry.clone(),
             confirmer: self.confirmer.clone(),
+            signal: self.signal.clone(),
         })
         .await
         .inspect(|replica| {
-            self.changes.iter().for_each(|budget| replica.track_changes(budget.clone()));
+            self.track_changes(replica);
             let delays = self.local_reads.waits.clone();
             replica.cache_leases.start(self.lease_marker.earlier_until, delays);
         })
+    }
+
+    /// With an archive, gives a new replica the keys that had changed before its start, as far as this node knows them.
+    fn track_changes(&self, replica: &Replica) {
+        let Some(budget) = &self.changes else { return };
+        replica.track_changes(budget.clone());
+        let saved = self.saved_changes.lock().remove(&replica.id());
+        let layout = &self.metadata.state().table.layout;
+        if let Some(saved) = saved {
+            blocking_in_place(|| replica.restore_changes(saved));
+        } else if let Some(parent) =
+            layout.parent(replica.partition()).and_then(|id| self.replica(id))
+        {
+            blocking_in_place(|| replica.inherit_changes(&parent, layout));
+        }
+    }
+
+    /// Whether the keys that the archive lacks have nearly filled their memory.
+    pub(super) fn has_many_changes(&self) -> bool {
+        self.changes.as_ref().is_some_and(ChangeBudget::is_nearly_used)
     }
 
     /// Whether a removed replica has left data behind since the last call.

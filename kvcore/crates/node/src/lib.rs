@@ -38,7 +38,8 @@
 //! Each module imports only from earlier lines of this list, which `tests/tidy/src/layers.rs` enforces.
 //!
 //! - `storage` has the data directory, the log and the engine. `lease_marker` records that caches may hold leases, and
-//!   `local_read_metrics` counts local reads.
+//!   `local_read_metrics` counts local reads. `saved_changes` keeps the keys that the archive lacks across a restart, and
+//!   `copy_progress` describes the progress of a copy.
 //! - `host` owns the partition replicas on this node.
 //! - `outbox` queues the steps of transactions, and `pinned_views` holds the views of backups. `quotas` and `poll_rate` limit
 //!   callers, `sampler` samples their operations, and `compaction` compacts on request. `offline` restores and salvages data
@@ -55,6 +56,7 @@
 mod admin;
 mod compaction;
 mod context;
+mod copy_progress;
 mod health;
 mod host;
 mod lease_marker;
@@ -70,6 +72,7 @@ mod quotas;
 mod rebalance;
 mod replicas;
 mod sampler;
+mod saved_changes;
 mod service;
 mod storage;
 

@@ -52,6 +52,9 @@ pub const EVICTION: FeatureLevel = 18;
 /// TTLs count downtime, and the keys of a backup can be restored into fewer partitions.
 pub const DOWNTIME: FeatureLevel = 19;
 
+/// The metadata and the partitions record stops, so that a quorum can write the archive's final record.
+pub const STOPS: FeatureLevel = 19;
+
 /// The level of the previous release: the lowest at which this version runs a cluster, and from which it upgrades by rolling.
 pub const OLDEST: FeatureLevel = EVICTION;
 

@@ -110,15 +110,21 @@ impl Wait {
 }
 
 /// For `distkv drain`: drains the node of a data directory until its service starts again, and blocks for the result.
+/// `on_progress` gets each new text that says how far the copying of replicas has come.
 ///
 /// # Errors
 /// As [`Client::drain`](super::Client::drain); `Unavailable` also if the node has ended without a drain.
-pub fn drain_directory(dir: &Path) -> Result<()> {
+pub fn drain_directory(dir: &Path, mut on_progress: impl FnMut(&str)) -> Result<()> {
     let mut progress = Progress::of_lasting_request(&input::resolve_path(dir))?;
+    let mut shown = String::new();
     loop {
-        match progress.poll() {
-            Some(outcome) => return outcome,
-            None => std::thread::sleep(POLL),
+        if let Some(outcome) = progress.poll() {
+            return outcome;
         }
+        if let Some(copied) = progress.copied().filter(|copied| *copied != shown) {
+            on_progress(copied);
+            copied.clone_into(&mut shown);
+        }
+        std::thread::sleep(POLL);
     }
 }

@@ -173,6 +173,11 @@ impl Progress {
         Ok(Progress::new(file, Duration::MAX))
     }
 
+    /// How far the copying of replicas has come.
+    pub(super) fn copied(&self) -> Option<&str> {
+        self.report.as_ref()?.progress.as_deref()
+    }
+
     /// The result, once there is one.
     pub(super) fn poll(&mut self) -> Option<Result<()>> {
         if let Some(report) = self.file.report() {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueHint};
 use kvcore::api::{Result, drain_directory};
 
-use crate::output::report;
+use crate::output::{progress_bar, report};
 
 #[derive(Args)]
 pub struct Drain {
@@ -20,7 +20,10 @@ pub struct Drain {
 
 impl Drain {
     pub fn run(self) -> Result<ExitCode> {
-        drain_directory(&self.dir)?;
+        let line = progress_bar::message("copying replicas")?;
+        let drained = drain_directory(&self.dir, |copied| line.set_message(copied.to_owned()));
+        line.finish_and_clear();
+        drained?;
         report::print_json_or(self.json, &serde_json::json!({ "drained": true }), "drained\n")
     }
 }

@@ -85,7 +85,7 @@ impl Objects {
     async fn is_unlisted(&self, object: &str) -> bool {
         let Some((folder, name)) = object.rsplit_once('/') else { return false };
         let before = name.get(..name.len().saturating_sub(1)).unwrap_or_default();
-        self.sizes(folder, before).await.is_ok_and(|listed| !listed.contains_key(name))
+        self.sizes(folder, before, Some(name)).await.is_ok_and(|listed| !listed.contains_key(name))
     }
 
     /// The size of the object at the URL itself, if there is one.
@@ -185,10 +185,15 @@ impl Store for Objects {
     }
 
     fn list<'a>(&'a self, folder: &'a str, after: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
-        self.sizes(folder, after).map_ok(|sizes| sizes.into_keys().collect()).boxed()
+        self.sizes(folder, after, None).map_ok(|sizes| sizes.into_keys().collect()).boxed()
     }
 
-    fn sizes<'a>(&'a self, folder: &'a str, after: &'a str) -> BoxFuture<'a, Result<Sizes>> {
+    fn sizes<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        last: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Sizes>> {
         async move {
             let prefix = self.path(folder)?;
             let listing = match after {
@@ -201,6 +206,13 @@ impl Store for Objects {
             let sizes = listing.map_ok(|object| {
                 let name = object.location.as_ref().strip_prefix(&start);
                 name.filter(|name| *name > after).map(|name| (name.to_owned(), object.size))
+            });
+            // The stores list in the order of the names, so no further page is requested.
+            let sizes = sizes.try_take_while(|listed| {
+                let bounded = listed.as_ref().zip(last);
+                std::future::ready(
+                    Ok(bounded.is_none_or(|((name, _), last)| name.as_str() <= last)),
+                )
             });
             let sizes: Vec<_> = sent(sizes.try_collect()).await.map_err(no_bucket)?;
             Ok(sizes.into_iter().flatten().collect())

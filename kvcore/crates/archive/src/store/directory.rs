@@ -189,12 +189,20 @@ impl Store for Directory {
         })
     }
 
-    fn sizes<'a>(&'a self, folder: &'a str, after: &'a str) -> BoxFuture<'a, Result<Sizes>> {
+    fn sizes<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        last: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Sizes>> {
+        let last = last.map(str::to_owned);
         let folder = folder.to_owned();
         let after = after.to_owned();
         self.run(move |root| {
             let mut sizes = Sizes::new();
-            for (name, entry) in entries(root, &folder, &after)? {
+            let mut entries = entries(root, &folder, &after)?;
+            entries.retain(|(name, _)| last.as_ref().is_none_or(|last| name <= last));
+            for (name, entry) in entries {
                 // It may have been deleted since the listing.
                 let found = unless_absent(root, fs::metadata(entry.path()))?;
                 sizes.extend(found.map(|file| (name, file.len())));

@@ -26,7 +26,6 @@ use kvcore_types::config::Bucket;
 use kvcore_types::{Error, Kind, Result};
 
 use self::directory::Directory;
-use super::audit::Outlines;
 use super::blocking;
 use super::checks::Check;
 use super::objects::{PARTS, RECORDS};
@@ -59,8 +58,13 @@ pub(super) trait Store: Send + Sync {
     /// The names within a folder that sort after `after`, in any order.
     fn list<'a>(&'a self, folder: &'a str, after: &'a str) -> BoxFuture<'a, Result<Vec<String>>>;
 
-    /// As `list`, with the size of each object.
-    fn sizes<'a>(&'a self, folder: &'a str, after: &'a str) -> BoxFuture<'a, Result<Sizes>>;
+    /// As `list`, with the size of each object, and only up to the name `last`.
+    fn sizes<'a>(
+        &'a self,
+        folder: &'a str,
+        after: &'a str,
+        last: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Sizes>>;
 
     /// When an object was written, in Unix milliseconds, if the store has a clock of its own.
     fn date_ms<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<u64>>>;
@@ -75,7 +79,6 @@ pub struct Archive {
     store: Arc<dyn Store>,
     location: Arc<str>,
     pub(super) check: Arc<Check>,
-    pub(super) outlines: Arc<Outlines>,
 }
 
 impl Archive {
@@ -90,12 +93,7 @@ impl Archive {
                 Some(_) => return Err(Bucket::unsupported()),
                 None => (Arc::new(Directory::new(&location)), location.display().to_string()),
             };
-            Ok(Archive {
-                store,
-                location: shown.into(),
-                check: Arc::new(Check::new()),
-                outlines: Arc::default(),
-            })
+            Ok(Archive { store, location: shown.into(), check: Arc::new(Check::new()) })
         });
         within(TIMEOUT, opening).await
     }
@@ -168,7 +166,6 @@ impl Archive {
                 return Ok(false);
             }
         }
-        self.outlines.note_created(name, &bytes);
         Ok(true)
     }
 
@@ -184,10 +181,10 @@ impl Archive {
         Ok(names)
     }
 
-    /// The objects within a folder after `after`.
-    pub(super) async fn sizes(&self, folder: &str, after: &str) -> Result<Sizes> {
-        let send = || self.store.sizes(folder, after);
-        self.request(folder, 0, list_timeout(folder, after), send).await
+    /// The objects within a folder after `after`, up to `last`.
+    pub(super) async fn sizes(&self, folder: &str, after: &str, last: &str) -> Result<Sizes> {
+        let send = || self.store.sizes(folder, after, Some(last));
+        self.request(folder, 0, BULK_TIMEOUT, send).await
     }
 
     /// Deletes objects within a folder.

@@ -56,3 +56,11 @@ pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId>
     });
     unusable.map(|(id, _)| id).collect()
 }
+
+/// Whether the metadata group has a leader, and this node reaches a quorum of every partition.
+pub(crate) fn has_quorums(cluster: &ClusterView) -> bool {
+    let state = cluster.state();
+    let routable = cluster.routable();
+    cluster.metadata.group().has_working_leader()
+        && state.table.iter().all(|(id, _)| Group::of(&state, id).has_quorum(&routable))
+}

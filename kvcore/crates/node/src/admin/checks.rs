@@ -20,6 +20,7 @@ use super::links::Links;
 use super::voters::Voters;
 use super::{copies, failure_domains, risks, stop_check};
 use crate::context::{ClusterView, Core, Disk, Reports};
+use crate::copy_progress;
 use crate::health::report;
 use crate::host::Host;
 use crate::planner::reasons::list;
@@ -36,6 +37,7 @@ const SYNC_POLL: Duration = Duration::from_millis(10);
 const SKEW_WARNING: Duration = Duration::from_secs(5);
 
 const HALTED: &str = "`distkv recover` has stopped the responding node; unless that command is still running or has succeeded, run it again";
+const STOPPING: &str = "members with data are stopping, so every write waits for the archive until the others have their replicas";
 /// For an ephemeral cluster with an archive.
 const LOST_QUORUM: &str = "the cluster has lost its quorum; if the members that do not answer are gone for good, keep the others running and run `distkv recover` (docs/recovery.md#lost-quorum)";
 
@@ -206,7 +208,7 @@ pub(crate) async fn check(
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
             Some(Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => &format!(
-                "holds {}, but a drain may move only {} in time; raise drain_timeout and the grace period, or add instances",
+                "holds {}, but a drain may move only {} in time; set archive and finalize any upgrade, or raise drain_timeout and the grace period",
                 ByteSize(*bytes),
                 ByteSize(*limit)
             ),
@@ -223,6 +225,8 @@ pub(crate) async fn check(
     }
     let copies = copies::check(&state, &pongs);
     problems.extend(copies.problems);
+    problems
+        .extend(cluster.process.drain_limit.and_then(|limit| copies::slow_upload(&pongs, limit)));
     if !metadata_voters::expected(&state, &voting, &cluster.routable()).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
     }
@@ -245,6 +249,11 @@ pub(crate) async fn check(
             .map(|blocked| blocked.reason),
     );
     warnings.extend(copies.warnings);
+    let copying = cluster.copying().map(|copy| copy_progress::describe(&copy));
+    warnings.extend(copying.map(|progress| format!("replicas are being copied: {progress}")));
+    if state.stop.is_active() {
+        warnings.push(STOPPING.into());
+    }
     Ok(message::Checked {
         archive_lag_ms: copies.archive_lag_ms,
         secrets: loaded_secrets(&state, &pongs),

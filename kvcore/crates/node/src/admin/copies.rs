@@ -1,5 +1,7 @@
 //! What `health` says of the copies outside the cluster: the scheduled backups and the archive.
 
+use std::time::Duration;
+
 use itertools::Itertools;
 use kvcore_state::metadata::State;
 
@@ -20,6 +22,18 @@ pub(super) fn check(state: &State, pongs: &Reports) -> Findings {
     check_backups(state, pongs, &mut found);
     check_archive(state, pongs, &mut found);
     found
+}
+
+/// The problem if a stop could not write its final record within `drain_limit`.
+pub(super) fn slow_upload(pongs: &Reports, drain_limit: Duration) -> Option<String> {
+    let upload_ms =
+        pongs.values().filter_map(|pong| Some(pong.archive.as_ref()?.upload_ms)).max()?;
+    (Duration::from_millis(upload_ms) > drain_limit).then(|| {
+        format!(
+            "the archive needs about {} s for its next record, so a stop would not finish in time; wait if a base is being uploaded, and otherwise raise drain_timeout and the grace period",
+            upload_ms.div_ceil(1000)
+        )
+    })
 }
 
 fn check_backups(state: &State, pongs: &Reports, found: &mut Findings) {
@@ -81,14 +95,31 @@ mod tests {
     use crate::admin::stop_check::tests::Cluster;
 
     #[test]
+    fn an_upload_that_would_outlast_a_drain_is_a_problem() {
+        let mut cluster = Cluster::new(3, &[1, 2, 3]);
+        let limit = Duration::from_secs(25);
+        assert_eq!(slow_upload(&cluster.pongs, limit), None);
+        for (upload_ms, is_slow) in [(25_000, false), (25_001, true)] {
+            cluster.pong(2).archive = Some(ArchiveStatus { upload_ms, ..ArchiveStatus::default() });
+            assert_eq!(slow_upload(&cluster.pongs, limit).is_some(), is_slow);
+        }
+    }
+
+    #[test]
     fn an_outage_of_the_archive_is_a_warning_until_the_lag_is_large() {
         let mut cluster = Cluster::new(3, &[1, 2, 3]);
         let mut counts = |nodes: &[u64], lag_ms, failure: &str, lasting| {
             for node in nodes {
                 let lag_ms = Some(lag_ms);
                 let failure = failure.into();
-                cluster.pong(*node).archive =
-                    Some(ArchiveStatus { id: 1, lag_ms, failure, lasting, interval_ms: 10_000 });
+                cluster.pong(*node).archive = Some(ArchiveStatus {
+                    id: 1,
+                    lag_ms,
+                    failure,
+                    lasting,
+                    interval_ms: 10_000,
+                    upload_ms: 0,
+                });
             }
             let found = check(&cluster.state, &cluster.pongs);
             assert_eq!(found.archive_lag_ms, nodes.first().map(|_| lag_ms));

@@ -1,16 +1,17 @@
-//! What a member knows of its archive: the lag, the last failure, and whether writes must wait for it.
+//! What a member knows of its archive: the lag, the last failure, and whether replies must wait for it.
 //!
-//! Invariant: while the archive's last record may be final, this node acknowledges a write only once the archive has it.
-//! So a final record has every acknowledged write, however the process ends after it. Any other reply then needs a lease,
-//! because a successor may take over at any time.
+//! Invariant: while the archive's last record may be final, this node replies only once the archive has all that the node has
+//! applied. So a final record has every acknowledged write, however the processes end after it. A reply then also needs a
+//! lease, because a successor may take over at any time.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvcore_rpc::{convert, message};
+use kvcore_state::metadata::is_stopping;
+use kvcore_state::partition::StopSignal;
 use kvcore_types::config::{Bucket, NodeConfig};
-use kvcore_types::{Bug, Clock, Error, Kind, Result, injected};
+use kvcore_types::{Bug, Clock, Error, Kind, injected};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ const FAILURE_CHARS: usize = 600;
 
 pub(crate) struct ArchiveState {
     /// Tells whether two members have the same archive.
-    id: u64,
+    pub(crate) id: u64,
     interval: Duration,
     /// The lag at an instant.
     lag: Mutex<Option<(Instant, Duration)>>,
@@ -29,21 +30,31 @@ pub(crate) struct ArchiveState {
     failure: Mutex<Option<(String, bool)>>,
     /// Why old objects are not deleted, although the archive is up to date.
     retention_failure: Mutex<Option<String>>,
-    /// The writes that may be applied already, and have yet to ask for a round.
-    running_writes: AtomicU64,
+    /// On the writer.
+    upload: Mutex<UploadTimes>,
+    pub(crate) signal: StopSignal,
     pub(crate) progress: watch::Sender<Progress>,
 }
 
-/// Shared by the drain, the requests and the writer.
+#[derive(Clone, Copy, Default)]
+struct UploadTimes {
+    /// How long a round takes under the present load, and how long the one in progress still needs.
+    usual: Duration,
+    left: Duration,
+}
+
+/// Shared by the drain, the requests and the archive's tasks.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct Progress {
-    /// The node is the last member, and is stopping.
-    pub(crate) wants_final: bool,
-    /// The last record may be final, and is known to be.
-    pub(crate) may_be_final: bool,
-    pub(crate) is_final: bool,
-    /// The writes that have waited, and how many of them the archive has.
+    /// The highest number of a stop that this node has seen in a record.
+    pub(crate) recorded_stop: u64,
+    pub(crate) lone_stop: LoneStop,
+    /// The count of changes that replies wait for, and the count that the archive is known to have.
+    pub(crate) wanted_changes: u64,
+    pub(crate) archived_changes: u64,
+    /// On the writer: the requests for a round, the last of them that needs a new record, and the last that has been served.
     pub(crate) waiting: u64,
+    pub(crate) forced: u64,
     pub(crate) archived: u64,
     /// The boot time until which no successor serves.
     pub(crate) lease_end: Duration,
@@ -51,21 +62,18 @@ pub struct Progress {
     pub(crate) is_obsolete: bool,
 }
 
-impl Progress {
-    /// Whether writes wait for the archive. No node may join meanwhile, because it would not wait.
-    pub(crate) fn is_synchronous(&self) -> bool {
-        self.wants_final || self.may_be_final
-    }
-
-    /// Whether no successor can be serving at this boot time.
-    pub(crate) fn may_serve(&self, now: Duration) -> bool {
-        !self.may_be_final || now < self.lease_end || injected(Bug::UnleasedRead)
-    }
+/// The last record of a last member below feature level 19.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum LoneStop {
+    #[default]
+    None,
+    MayBeFinal,
+    Final,
 }
 
 impl ArchiveState {
     /// `None` without an archive.
-    pub(crate) fn new(options: &NodeConfig) -> Option<ArchiveState> {
+    pub(crate) fn id_of(options: &NodeConfig) -> Option<u64> {
         let location = options.archive.location.as_deref()?;
         let normalized =
             |dir: &Path| dir.components().collect::<std::path::PathBuf>().display().to_string();
@@ -73,13 +81,19 @@ impl ArchiveState {
             .ok()
             .flatten()
             .map_or_else(|| normalized(location), |bucket| bucket.to_string());
+        Some(xxh3_64(shown.as_bytes()))
+    }
+
+    /// `None` without an archive.
+    pub(crate) fn new(options: &NodeConfig) -> Option<ArchiveState> {
         Some(ArchiveState {
-            id: xxh3_64(shown.as_bytes()),
+            id: ArchiveState::id_of(options)?,
             interval: options.archive.interval,
             lag: Mutex::default(),
             failure: Mutex::default(),
             retention_failure: Mutex::default(),
-            running_writes: AtomicU64::default(),
+            upload: Mutex::default(),
+            signal: StopSignal::default(),
             progress: watch::Sender::default(),
         })
     }
@@ -96,48 +110,53 @@ impl ArchiveState {
         });
     }
 
-    /// Records that a write begins, which a read may see at any time.
-    pub(crate) fn begin_write(&self) {
-        self.running_writes.fetch_add(1, Ordering::SeqCst);
+    /// Whether the archive's last record may be final.
+    pub(crate) fn may_be_final(&self) -> bool {
+        self.may_be_final_at(&self.progress.borrow())
     }
 
-    /// Records its end, whatever the outcome. Returns the round that has it, if writes wait for the archive.
-    pub(crate) fn end_write(&self) -> Option<u64> {
-        let turn = self.round_for_write();
-        self.running_writes.fetch_sub(1, Ordering::SeqCst);
-        turn
+    fn may_be_final_at(&self, progress: &Progress) -> bool {
+        is_stopping(self.signal.number()) || progress.lone_stop != LoneStop::None
     }
 
-    /// As [`end_write`](ArchiveState::end_write), for a write whose beginning was not recorded.
-    pub(crate) fn round_for_write(&self) -> Option<u64> {
-        self.get().is_synchronous().then(|| self.request_round())
+    /// Whether no successor can be serving at this boot time.
+    pub(crate) fn may_serve(&self, now: Duration) -> bool {
+        self.may_serve_at(&self.get(), now)
     }
 
-    /// Returns when the write of that round may be acknowledged.
-    pub(crate) async fn acknowledge(&self, turn: u64, timeout: Duration) -> Result<()> {
-        if injected(Bug::UnarchivedWrite) {
-            return Ok(());
+    fn may_serve_at(&self, progress: &Progress, now: Duration) -> bool {
+        !self.may_be_final_at(progress) || now < progress.lease_end || injected(Bug::UnleasedRead)
+    }
+
+    /// Records the number of the stop in a record of this cluster.
+    pub(crate) fn note_stop(&self, number: u64) {
+        // A node whose replicas have moved away would never learn of the cancellation from them.
+        if !is_stopping(number) {
+            self.signal.raise(number);
         }
-        let is_archived = |now: &Progress| now.archived >= turn || !now.is_synchronous();
-        self.wait(timeout, "the write", is_archived).await
+        self.update(|progress| progress.recorded_stop = progress.recorded_stop.max(number));
     }
 
-    /// Returns when what has been read may be shown: no successor has written since, and none will lack it.
-    pub(crate) async fn confirm_read(&self, clock: &dyn Clock, timeout: Duration) -> Result<()> {
-        if !self.get().may_be_final {
-            return Ok(());
+    /// Returns when what this node has applied may be shown: no successor has written since, and none will lack it. The
+    /// archive must also have it while `expects_record`.
+    pub(crate) async fn confirm(&self, clock: &dyn Clock, expects_record: impl Fn() -> bool) {
+        let needed = if injected(Bug::UnarchivedWrite) { 0 } else { self.signal.changes() };
+        self.update(|progress| progress.wanted_changes = progress.wanted_changes.max(needed));
+        let mut progress = self.progress.subscribe();
+        loop {
+            let now = *progress.borrow_and_update();
+            let needs_record = || self.may_be_final_at(&now) || expects_record();
+            if (now.archived_changes >= needed || !needs_record())
+                && self.may_serve_at(&now, clock.monotonic())
+            {
+                return;
+            }
+            // The sender lives as long as `self`.
+            drop(progress.changed().await);
         }
-        let turn = match self.running_writes.load(Ordering::SeqCst) {
-            0 => self.get().waiting,
-            _ => self.request_round(),
-        };
-        let is_confirmed = |now: &Progress| {
-            !now.may_be_final || now.archived >= turn && now.may_serve(clock.monotonic())
-        };
-        self.wait(timeout, "that no other cluster has taken over", is_confirmed).await
     }
 
-    /// Asks for a round of the writer. The archive has all that is applied now once `archived` reaches the result.
+    /// On the writer: asks for a round. The archive has all that is committed now once `archived` reaches the result.
     pub(crate) fn request_round(&self) -> u64 {
         let mut turn = 0;
         self.update(|progress| {
@@ -147,21 +166,30 @@ impl ArchiveState {
         turn
     }
 
-    async fn wait(
-        &self,
-        timeout: Duration,
-        subject: &str,
-        is_done: impl FnMut(&Progress) -> bool,
-    ) -> Result<()> {
-        let mut progress = self.progress.subscribe();
-        // Ends before the caller gives up, so that it gets the cause.
-        let limit = timeout - timeout / 10;
-        tokio::time::timeout(limit, progress.wait_for(is_done)).await.map(drop).map_err(|_| {
-            let message = format!(
-                "the last member is stopping or has just restarted, and its archive has not confirmed {subject}; see `distkv health`"
-            );
-            Error::new(Kind::Timeout, message)
-        })
+    /// On the writer: waits for a new record that has all that is committed now. Returns the number of its stop.
+    pub(crate) async fn request_record(&self) -> u64 {
+        let mut turn = 0;
+        self.update(|progress| {
+            progress.waiting += 1;
+            progress.forced = progress.waiting;
+            turn = progress.waiting;
+        });
+        drop(self.progress.subscribe().wait_for(|progress| progress.archived >= turn).await);
+        self.get().recorded_stop
+    }
+
+    /// How long a record would take if it were needed now. Only the writer knows.
+    pub(crate) fn upload_time(&self) -> Duration {
+        let UploadTimes { usual, left } = *self.upload.lock();
+        usual.saturating_add(left)
+    }
+
+    pub(crate) fn set_usual_upload(&self, time: Duration) {
+        *self.upload.lock() = UploadTimes { usual: time, left: Duration::ZERO };
+    }
+
+    pub(crate) fn set_upload_left(&self, time: Duration) {
+        self.upload.lock().left = time;
     }
 
     /// Records that the archive had every write that was acknowledged `lag` before an instant. Do not derive that from the time in
@@ -221,6 +249,7 @@ impl ArchiveState {
             failure,
             lasting,
             interval_ms: convert::millis(self.interval),
+            upload_ms: convert::millis(self.upload_time()),
         }
     }
 }
@@ -228,6 +257,7 @@ impl ArchiveState {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use futures::future::BoxFuture;
 
     use super::*;
 
@@ -253,45 +283,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn writes_wait_for_the_archive_until_a_final_record_is_superseded() {
-        let state = state();
-        let timeout = Duration::from_secs(5);
-        let write = || {
-            state.begin_write();
-            state.end_write()
-        };
-        assert_eq!(write(), None);
-        let acknowledge = || state.acknowledge(write().unwrap(), timeout).boxed();
-        state.update(|progress| progress.may_be_final = true);
-        assert_eq!(acknowledge().await.unwrap_err().kind(), Kind::Timeout);
-        let [mut first, mut second] = [(); 2].map(|()| acknowledge());
-        assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
-        state.update(|progress| progress.archived = 2);
-        assert!(first.await.is_ok() && (&mut second).now_or_never().is_none());
-        state.update(|progress| progress.may_be_final = false);
-        second.await.unwrap();
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn after_a_final_record_reads_need_the_lease_and_the_writes_before_them() {
+    async fn during_a_stop_a_reply_needs_the_lease_and_a_record_of_the_changes_before_it() {
         let state = state();
         let clock = kvcore_types::clock::frozen::environment().clock;
-        let read = || state.confirm_read(&*clock, Duration::from_secs(5)).boxed();
-        read().now_or_never().unwrap().unwrap();
+        let reply = || state.confirm(&*clock, || false).boxed();
+        let is_sent = |reply: &mut BoxFuture<'_, ()>| reply.now_or_never().is_some();
+        assert!(is_sent(&mut reply()));
 
-        state.update(|progress| progress.may_be_final = true);
-        assert_eq!(read().await.unwrap_err().kind(), Kind::Timeout);
+        state.signal.raise(1);
+        let mut unleased = reply();
+        assert!(!is_sent(&mut unleased));
         state.update(|progress| progress.lease_end = Duration::from_secs(1));
-        read().now_or_never().unwrap().unwrap();
+        assert!(is_sent(&mut unleased));
 
-        state.begin_write();
-        let mut during = read();
-        assert!((&mut during).now_or_never().is_none());
-        let turn = state.end_write().unwrap();
-        let mut after = read();
-        assert!((&mut after).now_or_never().is_none());
-        state.update(|progress| progress.archived = turn);
-        during.await.unwrap();
-        after.await.unwrap();
+        let [mut first, mut second] = [(); 2].map(|()| {
+            state.signal.count_change();
+            let mut write = reply();
+            assert!(!is_sent(&mut write));
+            write
+        });
+        assert_eq!(state.get().wanted_changes, 2);
+        state.update(|progress| progress.archived_changes = 1);
+        assert!(is_sent(&mut first) && !is_sent(&mut second));
+        state.note_stop(2);
+        assert!(is_sent(&mut second));
+        assert!(!is_sent(&mut state.confirm(&*clock, || true).boxed()));
     }
 }

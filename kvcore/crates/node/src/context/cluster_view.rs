@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kvcore_raft::Confirmer;
@@ -14,9 +13,9 @@ use kvcore_types::{ClusterId, Error, Kind, NodeId, Result, level};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::ProcessState;
 use super::leader_backoff::LeaderBackoff;
 use super::round_trips::RoundTrips;
+use super::{LoneStop, Phase, ProcessState};
 
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -64,7 +63,21 @@ impl ClusterView {
     /// Whether this node was told to leave for good. One that drains stays a member until it closes.
     pub(crate) fn is_told_to_leave(&self, state: &State) -> bool {
         state.members.get(&self.node).is_some_and(|me| me.leaving)
-            && !self.process.draining.load(Ordering::Relaxed)
+            && self.process.drain_state().phase == Phase::Serving
+    }
+
+    /// Whether another member is neither leaving nor dead, and takes no part in a stop.
+    pub(crate) fn has_other_staying_member(&self) -> bool {
+        let state = self.state();
+        state.members.keys().any(|node| *node != self.node && state.stays(*node))
+    }
+
+    /// Whether this node has promised a final record by itself, or is about to. Another member would not wait for the archive.
+    pub(crate) fn stops_alone(&self) -> bool {
+        let is_saving =
+            || self.process.drain_state().phase.is_saving() && self.state().level < level::STOPS;
+        let archive = self.process.archive.as_ref();
+        archive.is_some_and(|archive| archive.get().lone_stop != LoneStop::None || is_saving())
     }
 
     /// The known round-trip times to the members with which this node shares a partition.
@@ -148,6 +161,14 @@ impl ClusterView {
                 .map(|report| report.blocked.clone())
                 .unwrap_or_default(),
             None => vec![message::Blocked { reason: reason.into(), lasting: false }],
+        }
+    }
+
+    /// The progress of the replicas that are being copied, as the metadata leader has last reported it.
+    pub(crate) fn copying(&self) -> Option<message::CopyProgress> {
+        match self.metadata.group().leader()? {
+            (_, node) if node == self.node => *self.process.copying.lock(),
+            (_, node) => self.peer_health.lock().get(&node)?.copying,
         }
     }
 

@@ -9,16 +9,18 @@
 //! [`Core`] owns them all. No part refers back to it.
 //!
 //! `cluster_view`, `disk` and `departure` define those parts. The view includes `leader_backoff`, `round_trips` and
-//! `process_state`, which in turn holds `archive_state` and `halt`.
+//! `process_state`, which in turn holds `archive_state`, `drain_state` and `halt`.
 
 mod archive_state;
 mod cluster_view;
 mod departure;
 mod disk;
+mod drain_state;
 mod halt;
 mod leader_backoff;
 mod process_state;
 mod round_trips;
+mod surplus;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -26,11 +28,12 @@ use std::sync::atomic::AtomicU64;
 use kvcore_types::Environment;
 use kvcore_types::config::NodeConfig;
 
-pub(super) use self::archive_state::ArchiveState;
+pub(super) use self::archive_state::{ArchiveState, LoneStop};
 pub(super) use self::cluster_view::{ClusterView, Reports};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
+pub(super) use self::drain_state::{DrainState, Pace, Phase};
 pub(super) use self::halt::Halt;
 pub(super) use self::process_state::ProcessState;
 pub(super) use self::round_trips::NEAR;

@@ -8,8 +8,10 @@ use kvcore_types::config::NodeConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::archive_state::ArchiveState;
+use super::archive_state::{ArchiveState, LoneStop};
+use super::drain_state::{DrainState, Phase};
 use super::halt::Halt;
+use super::surplus::Surplus;
 
 /// The bytes per second that a drain is assumed to reach, also when a partition's replicas all drain at once.
 const DRAIN_RATE: u64 = 20 * 1024 * 1024;
@@ -24,10 +26,8 @@ pub(crate) struct ProcessState {
     /// It started without replicas and is not ready yet.
     pub(crate) newcomer: AtomicBool,
     pub(crate) closing: AtomicBool,
-    /// If the metadata says that it is leaving, that comes from a drain of this run or the last, not from an operator.
-    pub(crate) draining: AtomicBool,
-    /// Members that have gone silent may return, and a drain has the time to wait for them.
-    pub(crate) awaits_members: AtomicBool,
+    drain: Mutex<DrainState>,
+    pub(crate) surplus: Mutex<Surplus>,
     /// The drain timeout of an ephemeral node.
     pub(crate) drain_limit: Option<Duration>,
     /// The bytes per second that a drain is expected to reach.
@@ -43,6 +43,8 @@ pub(crate) struct ProcessState {
     pub(crate) sees_other_cluster: AtomicBool,
     /// On the metadata leader, why steps of its latest plan are blocked.
     pub(crate) blocked: Mutex<Vec<message::Blocked>>,
+    /// On the metadata leader, the progress of the replicas that are being copied.
+    pub(crate) copying: Mutex<Option<message::CopyProgress>>,
     /// The recorded time of the last backup, and since when this node has known it.
     pub(super) backup_seen: Mutex<Option<(u64, Instant)>>,
 }
@@ -66,13 +68,19 @@ impl Requests {
 
 impl ProcessState {
     pub(crate) fn new(options: &NodeConfig, first_start: bool) -> ProcessState {
+        let may_have_drained = options.ephemeral && !first_start;
+        let phase = if may_have_drained { Phase::Cancelling } else { Phase::Serving };
         ProcessState {
             started: Instant::now(),
             first_start,
             newcomer: AtomicBool::new(false),
             closing: AtomicBool::new(false),
-            draining: AtomicBool::new(options.ephemeral && !first_start),
-            awaits_members: AtomicBool::new(false),
+            drain: Mutex::new(DrainState::idle(phase)),
+            surplus: Mutex::new(match first_start && options.ephemeral {
+                true => Surplus::Unprobed(Default::default()),
+                false => Surplus::Ended,
+            }),
+            copying: Mutex::default(),
             drain_limit: options.ephemeral.then(|| options.drain_limit()),
             drain_rate: AtomicU64::new(DRAIN_RATE),
             sees_other_cluster: AtomicBool::new(false),
@@ -83,6 +91,23 @@ impl ProcessState {
             final_backups: Requests::default(),
             archive: ArchiveState::new(options),
             halt: Halt::new(),
+        }
+    }
+
+    pub(crate) fn drain_state(&self) -> DrainState {
+        *self.drain.lock()
+    }
+
+    /// Also wakes all that wait for the archive, because what they wait for depends on the phase.
+    pub(crate) fn set_drain_state(&self, state: DrainState) {
+        let before = std::mem::replace(&mut *self.drain.lock(), state);
+        if let Some(archive) = self.archive.as_ref().filter(|_| before.phase != state.phase) {
+            archive.progress.send_modify(|progress| {
+                // The writer may withdraw the record from now on.
+                if progress.lone_stop == LoneStop::Final && !state.phase.is_saving() {
+                    progress.lone_stop = LoneStop::MayBeFinal;
+                }
+            });
         }
     }
 

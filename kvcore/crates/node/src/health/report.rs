@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::cpu;
 use super::transfer_rate::TransferMeter;
-use crate::context::{ClusterView, Disk, Reports};
+use crate::context::{ClusterView, Disk, Pace, Phase, Reports};
 use crate::host::{Host, ReplicaStats};
 use crate::storage::Storage;
 
@@ -23,12 +23,18 @@ use crate::storage::Storage;
 const PERIOD: Duration = Duration::from_secs(3);
 /// How often to check for a leader with an unknown size, whose partition cannot move until it is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a new replica declines to lead while the archive lacks the state that it has started with.
+const RECORD_WAIT: Duration = Duration::from_secs(10);
 
 /// This node's report, without the parts that depend on the asker or that few readers need.
 pub(crate) fn local_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> Pong {
     let process = &cluster.process;
     let replicas = host.replicas();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let state = cluster.state();
+    let drain = process.drain_state();
+    let leaving = cluster.is_told_to_leave(&state);
+    let stops_by_quorum = process.archive.is_some() && state.level >= level::STOPS;
     Pong {
         full: disk.is_full(),
         stalled: disk.is_stalled(),
@@ -43,10 +49,14 @@ pub(crate) fn local_health(cluster: &ClusterView, host: &Host, disk: &Disk) -> P
         uptime_ms: Some(convert::millis(process.started.elapsed())),
         first_start: process.first_start,
         newcomer: process.newcomer.load(Ordering::Relaxed),
-        leaving: cluster.is_told_to_leave(&cluster.state()),
-        awaits_members: process.awaits_members.load(Ordering::Relaxed),
+        leaving,
+        awaits_members: drain.pace == Pace::Patient && !leaving,
+        hurries: drain.pace == Pace::Hurried,
+        finished: drain.phase == Phase::Finished,
+        surplus_ms: process.surplus.lock().since().map(|at| convert::millis(at.elapsed())),
+        copying: *process.copying.lock(),
         closing: process.closing.load(Ordering::Relaxed),
-        drain_bytes: process.drain_bytes(),
+        drain_bytes: process.drain_bytes().filter(|_| !stops_by_quorum),
         cpu: Some(*host.cpu.lock()),
         leader_zone: process.leader_zone.clone(),
         backs_up: process.backs_up,
@@ -103,7 +113,14 @@ pub(crate) fn ready_to_lead(
     if targets.is_empty() || host.stopping.load(Ordering::Acquire) || slow() {
         return Vec::new();
     }
-    let partitions = host.replicas().into_iter().map(|replica| replica.group().clone());
+    // A leader that does not know the changed keys makes the archive upload its whole partition.
+    let archive = cluster.process.archive.as_ref().filter(|archive| archive.failure().is_none());
+    let awaits_record = |replica: &Arc<Replica>| {
+        let since = archive.and_then(|_| replica.awaits_record_since());
+        since.is_some_and(|since| since.elapsed() < RECORD_WAIT)
+    };
+    let replicas = host.replicas().into_iter().filter(|replica| !awaits_record(replica));
+    let partitions = replicas.map(|replica| replica.group().clone());
     let eligible =
         partitions.chain([cluster.metadata.group()]).filter(|group| group.can_take_over());
     eligible.map(|group| group.tag().replica.0).filter(|id| targets.contains(id)).collect()

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::joiner::Joiner;
 use crate::context::{ClusterView, Core, Disk, Halt, KvService, ProcessState};
 use crate::host::Host;
+use crate::saved_changes;
 use crate::storage::corruption::CorruptReplicas;
 use crate::storage::identity::ClusterMembership;
 use crate::storage::{Storage, space};
@@ -57,7 +58,7 @@ impl Joiner<'_> {
             }
             started => started?,
         };
-        let process = ProcessState::new(self.config, !resumed);
+        let mut process = ProcessState::new(self.config, !resumed);
         if is_halted {
             // The replica has loaded the metadata. No request has reached it, because the node does not serve yet.
             metadata.stop().await;
@@ -75,6 +76,11 @@ impl Joiner<'_> {
             corruption,
             metadata.clone(),
         )?;
+        if let Some(archive) = &mut process.archive {
+            archive.signal = host.signal.clone();
+            let load = |dir| blocking_in_place(|| saved_changes::load(dir, membership.cluster));
+            *host.saved_changes.lock() = storage.directory().map(load).unwrap_or_default();
+        }
         let cluster = Arc::new(ClusterView {
             id: membership.cluster,
             node,

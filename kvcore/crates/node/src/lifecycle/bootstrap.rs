@@ -34,6 +34,7 @@ use super::discovery::Discovery;
 use super::initial_state::check_no_backups;
 use super::joiner::Joiner;
 use super::{full_stop, other_services};
+use crate::context::ArchiveState;
 use crate::context::ClusterView;
 use crate::storage::identity::ClusterMembership;
 
@@ -395,6 +396,7 @@ impl Joiner<'_> {
             replication_factor: config.founding.replication_factor.map(u32::from),
             vnodes: config.founding.vnodes,
             ephemeral: config.ephemeral,
+            archive: ArchiveState::id_of(config),
             supported_level: level::SUPPORTED.into(),
         };
         let reply::Body::Joined(joined) =

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore_archive::backup::{Reader, predecessor};
+use kvcore_archive::backup::{Progress, Reader, predecessor};
 use kvcore_raft::offline;
 use kvcore_runtime::blocking;
 use kvcore_runtime::os::Owner;
@@ -18,6 +18,7 @@ use kvcore_types::key_groups::Rules;
 use kvcore_types::{Error, GroupId, Kind, NodeId, Result, Revision};
 
 use super::archive::Recovered;
+use super::waiting::Waiting;
 use crate::offline::restore::{Plan, first_replicas};
 use crate::storage::identity::ClusterMembership;
 use crate::storage::{Storage, directory};
@@ -30,6 +31,7 @@ pub(super) struct Founder<'a> {
     pub(super) node: NodeId,
     pub(super) storage: &'a Storage,
     pub(super) options: &'a NodeConfig,
+    pub(super) waiting: &'a Waiting,
 }
 
 impl Founder<'_> {
@@ -43,10 +45,13 @@ impl Founder<'_> {
         let mut keys = 0;
         if let Some((plan, reader)) = recovered.data.get_mut().take() {
             membership.bootstrap = Some(plan.config.clone());
+            let (header, downtime_ms) = plan.first_state(reader.header(), membership.cluster);
             keys = tokio::select! {
                 keys = Box::pin(self.import(plan, reader)) => keys?,
                 error = Box::pin(recovered.epoch.keep_alive()) => return Err(error.into_kind(Kind::Unavailable)),
             };
+            let dir = self.storage.directory();
+            Box::pin(recovered.inherit(header, downtime_ms, membership.cluster, dir)).await;
         } else {
             check_no_backups(self.options).await?;
             if let Some((revision, config)) =
@@ -63,7 +68,9 @@ impl Founder<'_> {
         let alive = Arc::new(());
         let weak = Arc::downgrade(&alive);
         let tags = Vec::from_iter(first_replicas(plan.config.partitions));
-        let proceed = move |_| {
+        let report = self.waiting.for_copy("the archive's data to be restored");
+        let proceed = move |progress: Progress| {
+            report(progress.done, progress.total);
             weak.upgrade()
                 .map(drop)
                 .ok_or_else(|| Error::new(Kind::Cancelled, "the start was cancelled"))

@@ -11,7 +11,7 @@
 //! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
 //! - `supervisor` owns the node. It rejoins an ephemeral one after a removal, and has it drain before it stops.
 //! - `drain` moves the replicas of an ephemeral node away.
-//! - `readiness` decides when the node has started and when it is ready.
+//! - `readiness` decides when the node has started and when it is ready. `pacing` delays that in a rolling update.
 //! - `incarnation` detects rolled-back data directories and duplicate node ids.
 //! - `rebuild` replaces a member whose directory is rolled back or corrupt.
 //! - `recover` starts a node again that `distkv recover` has halted.
@@ -31,6 +31,7 @@ mod initial_state;
 mod joiner;
 mod listen;
 mod other_services;
+mod pacing;
 mod peers;
 pub(super) mod readiness;
 mod rebuild;

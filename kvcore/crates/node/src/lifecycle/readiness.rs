@@ -5,7 +5,7 @@
 //! repair must not take healthy nodes out of service. The weaker `can_serve` probe needs only one available partition.
 //!
 //! A newcomer (a node that started without replicas) also waits for pending repairs, because a deploy stops the next
-//! member as soon as it is ready.
+//! member as soon as it is ready. It waits for the same reason while a member may be stopping unnoticed (`pacing.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,10 +15,12 @@ use itertools::Itertools;
 use kvcore_types::{Clock, Error, Kind, Result};
 use tokio::time::Instant;
 
+use super::pacing;
 use super::removal;
-use super::waiting::{Waiting, warn};
+use super::waiting::{CopyLog, Waiting, warn};
 use crate::admin::availability::{leaderless, under_replicated, unplaced_replicas};
 use crate::context::{ClusterView, Core, Departed, Disk};
+use crate::copy_progress;
 use crate::host::Host;
 use crate::planner::quorum::Group;
 use crate::planner::{Snapshot, admission, metadata_voters};
@@ -41,12 +43,21 @@ pub(crate) struct Readiness {
     clock: Arc<dyn Clock>,
     /// The members to wait for, on a node that has just created its cluster with `bootstrap_expect`.
     expected: Option<u16>,
-    /// Whether the node has received its share.
-    joined: bool,
+    arrival: Arrival,
     /// When all partitions were last available.
     all_available_at: Option<Instant>,
     /// When at least one was.
     any_available_at: Option<Instant>,
+}
+
+/// How far a node is from being ready for the first time.
+#[derive(Clone, Copy, PartialEq)]
+enum Arrival {
+    /// It waits for its share, or for a repair.
+    Copying,
+    /// It serves, but a platform must not stop the next instance yet.
+    Paced,
+    Complete,
 }
 
 impl Readiness {
@@ -61,7 +72,7 @@ impl Readiness {
             host,
             handlers,
             clock: core.env.clock.clone(),
-            joined: false,
+            arrival: Arrival::Copying,
             all_available_at: None,
             any_available_at: None,
         }
@@ -79,6 +90,7 @@ impl Readiness {
     ) -> Result<()> {
         let deadline = deadline.map(|deadline| deadline.min(Instant::now() + SHARE_TIMEOUT));
         while !self.update().await?
+            && self.arrival != Arrival::Paced
             && let Some(deadline) = deadline
         {
             if departed.borrow().is_some() {
@@ -88,7 +100,9 @@ impl Readiness {
                 && under_replicated(&self.cluster.state()).next().is_some();
             if paused || Instant::now() >= deadline {
                 let message = "the node has started but is not ready; run `distkv health --wait` before stopping any node";
-                warn(format!("{message} paused={paused}")).await;
+                let copied = self.cluster.copying().map(|copy| copy_progress::describe(&copy));
+                let copied = copied.map(|progress| format!(" copied=`{progress}`"));
+                warn(format!("{message} paused={paused}{}", copied.unwrap_or_default())).await;
                 break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -98,29 +112,34 @@ impl Readiness {
 
     /// Runs until it is dropped.
     pub(crate) async fn run(&mut self) {
+        let mut log = CopyLog::new("the node's readiness");
         while self.update().await.is_ok() {
+            if self.arrival == Arrival::Copying {
+                log.report(self.cluster.copying().as_ref());
+            }
             self.host.pause(PERIOD).await;
         }
     }
 
     async fn update(&mut self) -> Result<bool> {
-        let cluster = &self.cluster;
-        let host = &self.host;
-        if cluster.process.halt.has_begun() {
+        if self.cluster.process.halt.has_begun() {
             self.handlers.set_ready(false, false);
             return Ok(false);
         }
-        if !self.joined && self.has_share().await? && self.has_repaired().await {
-            self.joined = true;
-            cluster.process.newcomer.store(false, Ordering::Relaxed);
+        if self.arrival != Arrival::Complete {
+            self.arrival = self.next_arrival().await?;
         }
+        let cluster = &self.cluster;
+        let host = &self.host;
+        let joined = self.arrival == Arrival::Complete;
         let state = cluster.state();
+        cluster.process.surplus.lock().note_members(&state);
         let routable = cluster.routable();
         let unusable = leaderless(cluster, host);
-        if self.joined && unusable.is_empty() {
+        if joined && unusable.is_empty() {
             self.all_available_at = Some(Instant::now());
         }
-        if self.joined && unusable.len() < state.table.iter().count() {
+        if joined && unusable.len() < state.table.iter().count() {
             self.any_available_at = Some(Instant::now());
         }
         // An ordinary election must not make every node unready.
@@ -130,9 +149,21 @@ impl Readiness {
                 && self.all_available_at.is_some_and(recent);
         let archive = cluster.process.archive.as_ref();
         let open = !cluster.process.closing.load(Ordering::Relaxed)
-            && archive.is_none_or(|archive| archive.get().may_serve(self.clock.monotonic()));
+            && archive.is_none_or(|archive| archive.may_serve(self.clock.monotonic()));
         self.handlers.set_ready(open && ready, open && self.any_available_at.is_some_and(recent));
         Ok(ready)
+    }
+
+    async fn next_arrival(&self) -> Result<Arrival> {
+        // First, because it ends when a repair begins.
+        if pacing::awaits_stop(&self.cluster).await {
+            return Ok(Arrival::Paced);
+        }
+        if !self.has_share().await? || !self.has_repaired().await {
+            return Ok(Arrival::Copying);
+        }
+        self.cluster.process.newcomer.store(false, Ordering::Relaxed);
+        Ok(Arrival::Complete)
     }
 
     /// Whether this node is not a newcomer, or has no repair to wait for. A link may outlive its peer, so members are pinged.
@@ -203,10 +234,10 @@ pub(super) fn awaited_members(cluster: &ClusterView) -> String {
     }
 }
 
-/// Waits until the node can serve.
+/// Waits until the node can serve, or only briefly if it `may_lack_quorum`.
 pub(crate) async fn started(
     core: &Core,
-    resumed: bool,
+    may_lack_quorum: bool,
     waiting: &Waiting,
     deadline: Instant,
 ) -> Result<()> {
@@ -239,7 +270,7 @@ pub(crate) async fn started(
         if let Some(replicas) = replicas.filter(|_| member) {
             let led = cluster.metadata.group().has_working_leader()
                 && replicas.iter().all(|replica| replica.group().has_working_leader());
-            if led || (resumed && Instant::now() >= grace) {
+            if led || (may_lack_quorum && Instant::now() >= grace) {
                 if !led && state.members.len() > 1 {
                     warn(format!(
                         "the node has started, but is waiting for {}",

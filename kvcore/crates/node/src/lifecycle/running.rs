@@ -11,8 +11,8 @@ use kvcore_types::{ClusterId, NodeId, Owner, Result};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::incarnation;
 use super::storage::{close, release};
+use super::{archive, incarnation};
 use crate::context::{Core, Departure};
 use crate::rebalance::leadership;
 use crate::replicas::log_compaction;
@@ -130,7 +130,9 @@ impl Node {
             // Fail the writes that wait for disk space, which would keep their replicas from stopping.
             core.disk.storage.abort_log();
         }
+        let replicas = core.host.replicas();
         core.host.stop().await;
+        archive::save_changes(&core, replicas).await;
         core.host.lease_marker.clear();
         core.cluster.metadata.stop().await;
         core.backups.clear();

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use kvcore_archive::Standing;
+use kvcore_archive::{Head, Standing};
 use kvcore_rpc::Pool;
 use kvcore_runtime::{Restarts, blocking, blocking_in_place};
+use kvcore_state::metadata::{self, is_stopping};
 use kvcore_types::config::NodeConfig;
 use kvcore_types::{Environment, Error, GroupId, Kind, Result, level};
 use tokio::task::JoinSet;
@@ -50,6 +51,8 @@ struct Startup {
     waiting: Waiting,
     /// The members that a founder waits for before it is ready. A recovery may have done without some.
     expected: Option<u16>,
+    /// The number of the stop in the archive's final record, if the node resumes as a member after one.
+    final_stop: Option<u64>,
 }
 
 /// How a start continues after a failure.
@@ -200,6 +203,7 @@ impl Startup {
         directory.iter().try_for_each(|directory| directory.check_tls(&config))?;
         let Listening { bound, http, address, pool, handlers } =
             listen(&config, &identity, &env, restarts).await?;
+        handlers.show_progress(waiting.progress.clone());
         let handlers = HandlersGuard(handlers);
         Ok(Startup {
             directory,
@@ -211,6 +215,7 @@ impl Startup {
             pool,
             handlers,
             expected: config.bootstrap_expect,
+            final_stop: None,
             config,
             env,
             waiting,
@@ -278,7 +283,7 @@ impl Startup {
             if resumed {
                 Box::pin(archive::claim_before_serving(&core, &self.waiting, deadline)).await?;
             }
-            archive::resume(&core).await?;
+            archive::resume(&core, self.final_stop).await?;
             node.serve(&membership, monitor).await?;
             if core.options.ephemeral {
                 node.tasks.spawn(restarts.supervise(
@@ -287,7 +292,10 @@ impl Startup {
                     |(core, drain)| drain::run(core.clone(), drain.clone()).boxed(),
                 ));
             }
-            readiness::started(&core, resumed, &self.waiting, deadline).await?;
+            // After a final record it finds a quorum or starts over, unless it is only to finish its drain.
+            let may_lack_quorum =
+                resumed && (self.final_stop.is_none() || drain.time_left().is_some());
+            readiness::started(&core, may_lack_quorum, &self.waiting, deadline).await?;
             sweeper::after_start(&core.service).await;
             let bootstrapped = !resumed && membership.bootstrap.is_some();
             let expected = self.expected.filter(|_| bootstrapped);
@@ -316,7 +324,7 @@ impl Startup {
     /// Fails if the cluster that this node has belonged to has stopped without it, or has a successor. An ephemeral node then starts
     /// over as a new one, unless it may have writes that the archive lacks.
     async fn check_not_ended(
-        &self,
+        &mut self,
         start_over: &mut Option<StartOver>,
         drain: &Drain,
     ) -> Result<()> {
@@ -325,7 +333,12 @@ impl Startup {
             return Ok(());
         };
         let (cause, is_needed) = match archive::standing_at_start(&self.config, cluster).await {
-            Some(Standing::Own(head)) if head.is_final() && !self.resumes_stop(drain).await? => {
+            Some(Standing::Own(head)) if head.is_final() => {
+                if self.resumes_stop(&head, drain).await? {
+                    let is_logged = is_stopping(head.stop()) && self.config.ephemeral;
+                    self.final_stop = is_logged.then(|| head.stop());
+                    return Ok(());
+                }
                 (Error::new(Kind::WrongCluster, "the node's cluster has stopped"), false)
             }
             Some(Standing::Ended(cause)) => (cause, false),
@@ -342,25 +355,34 @@ impl Startup {
         Err(cause)
     }
 
-    /// Whether the node continues as a member of a cluster that has a final record. The last member does, and so does the next host
-    /// of a drained shared store, whose processes are finishing their requests.
-    async fn resumes_stop(&self, drain: &Drain) -> Result<bool> {
+    /// Whether the node continues as a member of a cluster that has a final record. One with data does, because the stop may
+    /// yet be cancelled. So does the next host of a drained shared store, whose processes are finishing their requests.
+    async fn resumes_stop(&self, head: &Head, drain: &Drain) -> Result<bool> {
         let is_draining = self.identity.membership.is_some() && drain.time_left().is_some();
         if is_draining || !self.config.ephemeral {
             return Ok(true);
+        }
+        if is_stopping(head.stop()) {
+            return Ok(self.identity.membership.is_some() && self.holds_data().await?);
         }
         let locked = self.directory.clone();
         blocking(move || locked.map_or(Ok(false), |dir| directory::is_marked_final(dir.path())))
             .await
     }
 
-    /// Whether the directory has a replica of a partition.
+    /// Whether the directory has a replica of a partition that is not known to have moved away.
     async fn holds_data(&self) -> Result<bool> {
         if self.directory.is_none() {
             return Ok(false);
         }
-        let storage = Arc::new(self.open().await?);
-        let holds_data = storage.tags().iter().any(|tag| tag.group != GroupId::Metadata);
+        let storage = Arc::new(self.open_storage().await?);
+        let engine = storage.engine();
+        let state = blocking(move || metadata::stored(engine.view()?.as_ref())).await;
+        let state = state.unwrap_or_default();
+        let holds_data = storage.tags().iter().any(|tag| match tag.group {
+            GroupId::Partition(id) => !state.retired(id, self.identity.node, tag.replica),
+            GroupId::Metadata => false,
+        });
         close(storage.clone()).await.and(release(storage).await)?;
         Ok(holds_data)
     }
@@ -388,26 +410,34 @@ impl Startup {
         }
     }
 
-    /// Opens the storage on a blocking thread, since log recovery may take seconds.
+    /// Opens the storage, and loads what the node knows of its peers' directories.
     async fn open(&self) -> Result<Storage> {
+        let directory = self.directory.clone();
+        let peers = blocking(move || Ok(directory.map(|locked| incarnation::load(locked.path()))));
+        let peers = peers.await?;
+        let storage = self.open_storage().await?;
+        if let Some(peers) = peers {
+            peers.start(self.identity.node, &self.pool, &storage, &self.env);
+        }
+        Ok(storage)
+    }
+
+    /// Opens it on a blocking thread, since log recovery may take seconds.
+    async fn open_storage(&self) -> Result<Storage> {
         self.waiting.set(DISK);
         let directory = self.directory.clone();
         let config = self.config.storage.clone();
         let seed = self.env.entropy.next_u64();
-        let (storage, peers, _directory) = blocking(move || {
+        let (storage, _directory) = blocking(move || {
             let path = directory.as_deref().map(Directory::path);
             if let Some(path) = path {
                 space::release_reserve_if_full(path, &config)?;
             }
             let storage = Storage::open(path, &config, seed)?;
-            let peers = path.map(incarnation::load);
             // If the start was cancelled, this order closes the storage before unlocking the directory.
-            Ok((storage, peers, directory))
+            Ok((storage, directory))
         })
         .await?;
-        if let Some(peers) = peers {
-            peers.start(self.identity.node, &self.pool, &storage, &self.env);
-        }
         Ok(storage)
     }
 

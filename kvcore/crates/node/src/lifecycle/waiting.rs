@@ -4,9 +4,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvcore_rpc::message::CopyProgress;
 use kvcore_runtime::os::{warn_of_data_at_risk, warn_of_usage};
 use kvcore_runtime::spawn_blocking;
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::copy_progress;
 
 /// Just longer than a probe's timeout, so that the first report can name the addresses that are silent.
 const FIRST_REPORT: Duration = Duration::from_millis(3500);
@@ -17,17 +21,39 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The current reason, which completes "waiting for". Clones share it.
 #[derive(Clone)]
-pub struct Waiting(Arc<Mutex<Option<String>>>);
+pub struct Waiting {
+    reason: Arc<Mutex<Option<String>>>,
+    /// The same while it is the progress of a copy, which any caller of the node may see.
+    pub(super) progress: Arc<Mutex<Option<String>>>,
+}
 
 impl Waiting {
     /// A wait with its first reason.
     pub fn new(reason: impl Display) -> Waiting {
-        Waiting(Arc::new(Mutex::new(Some(reason.to_string()))))
+        Waiting { reason: Arc::new(Mutex::new(Some(reason.to_string()))), progress: Arc::default() }
     }
 
     /// Replaces the reason.
     pub fn set(&self, reason: impl Display) {
-        *self.0.lock() = Some(reason.to_string());
+        *self.reason.lock() = Some(reason.to_string());
+        *self.progress.lock() = None;
+    }
+
+    /// Returns a function that makes the progress of a copy the reason. It takes the bytes that are done, and their total.
+    pub(super) fn for_copy(
+        &self,
+        subject: &'static str,
+    ) -> impl Fn(u64, u64) + Send + Sync + use<> {
+        let waiting = self.clone();
+        let began = Instant::now();
+        waiting.set(subject);
+        move |done, total| {
+            let progress =
+                copy_progress::describe(&copy_progress::estimate(done, total, began.elapsed()));
+            let reason = Some(format!("{subject}: {progress}"));
+            waiting.reason.lock().clone_from(&reason);
+            *waiting.progress.lock() = reason;
+        }
     }
 
     /// Sets the reason only if `work` takes a while, so that a quick step of a loop does not hide the loop's own reason.
@@ -42,9 +68,9 @@ impl Waiting {
 
     /// Makes no report while `work` runs, because that makes its own.
     pub fn suspended<T>(&self, work: impl FnOnce() -> T) -> T {
-        let earlier = self.0.lock().take();
+        let earlier = self.reason.lock().take();
         let result = work();
-        let mut reason = self.0.lock();
+        let mut reason = self.reason.lock();
         *reason = reason.take().or(earlier);
         result
     }
@@ -65,13 +91,36 @@ impl Waiting {
     async fn report(&self) {
         tokio::time::sleep(FIRST_REPORT).await;
         loop {
-            let reason = self.0.lock().clone();
+            let reason = self.reason.lock().clone();
             if let Some(reason) = reason
                 && !warn(format!("the start is waiting for {reason}")).await
             {
                 return;
             }
             tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+}
+
+/// Logs at intervals how far the copying of replicas has come.
+pub(super) struct CopyLog {
+    /// What waits for it.
+    subject: &'static str,
+    logged: Option<Instant>,
+}
+
+impl CopyLog {
+    pub(super) fn new(subject: &'static str) -> CopyLog {
+        CopyLog { subject, logged: None }
+    }
+
+    pub(super) fn report(&mut self, copying: Option<&CopyProgress>) {
+        if let Some(copying) = copying
+            && self.logged.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
+        {
+            self.logged = Some(Instant::now());
+            let progress = copy_progress::describe(copying);
+            tracing::info!("{} is waiting for replicas to be copied: {progress}", self.subject);
         }
     }
 }

@@ -162,6 +162,19 @@ impl Plan {
         })
     }
 
+    /// For the archive: the header of the state that `cluster` gets from a backup, and by how long its TTLs are shortened.
+    pub(crate) fn first_state(&self, source: &Header, cluster: ClusterId) -> (Header, u64) {
+        let header = Header {
+            cluster: cluster.to_string(),
+            created_ms: source.created_ms.max(self.now_ms),
+            settings: self.config.clone(),
+            revision: self.revision,
+            with_locks: source.with_locks && self.level >= level::DOWNTIME,
+            ..source.clone()
+        };
+        (header, source.age_ms(self.aged_until_ms))
+    }
+
     /// As [`load`](Plan::load), for the recovery from an archive. It keeps locks and elections, because programs on the
     /// stopped cluster may still rely on them.
     pub(crate) fn import(

@@ -6,6 +6,7 @@
 //! - `dead_members` marks and removes members; `spares` chooses the ephemeral members that store data.
 //! - `target` gets the target placement from `kvcore_state::placement`, which chooses the nodes.
 //! - `moves` starts and aborts the moves to the target, within the limits of `capacity`.
+//! - `stops` shrinks the groups of members that are in a hurry, and cancels a stop.
 //! - `leader_location` keeps leaders near their quorum or in their zone; `skew` evens out bytes and request rates.
 //! - `split_policy` chooses the splits; `saturation` finds the CPU load that needs a split or a spare.
 //! - `metadata_voters` chooses the voters of the metadata group.
@@ -35,6 +36,7 @@ pub(super) mod skew;
 mod snapshot;
 pub(super) mod spares;
 pub(super) mod split_policy;
+mod stops;
 pub(super) mod target;
 pub(super) mod timers;
 
@@ -126,17 +128,14 @@ pub(super) fn plan(snapshot: Snapshot, memory: &mut Memory) -> Plan {
     let mut round = Round { snapshot, memory, changes: Vec::new(), blocked: BTreeSet::new() };
     round.blocked.extend(round.memory.failed.then_some((Reason::NotCommitted, None)));
     dead_members::mark(&mut round);
-    spares::assign_roles(&mut round);
-    dead_members::record_short_lived(&mut round);
-    moves::abort(&mut round);
-    dead_members::remove_empty(&mut round);
-    moves::rebalance(&mut round);
-    split_policy::begin(&mut round);
-    skew::even_out(&mut round);
-    let voters = metadata_voters::next_step(&round.snapshot).unwrap_or_else(|reason| {
-        round.block(reason, None);
+    stops::cancel(&mut round);
+    let voters = if stops::is_ending(&round.snapshot.state) {
+        round.block(Reason::Stopping, None);
+        dead_members::remove_empty(&mut round);
         None
-    });
+    } else {
+        place(&mut round)
+    };
 
     let Round { memory, changes, blocked, .. } = round;
     // The changes may fail, and others may then lead to the same epoch.
@@ -154,6 +153,22 @@ pub(super) fn plan(snapshot: Snapshot, memory: &mut Memory) -> Plan {
         (reason, Blocked { reason: text, lasting: steps.into_iter().any(warns) })
     });
     Plan { changes, voters, blocked: blocked.collect() }
+}
+
+/// Plans the roles, replicas and leaders, and returns the next step of the metadata group.
+fn place(round: &mut Round) -> Option<VoterStep> {
+    spares::assign_roles(round);
+    dead_members::record_short_lived(round);
+    moves::abort(round);
+    dead_members::remove_empty(round);
+    stops::shrink(round);
+    moves::rebalance(round);
+    split_policy::begin(round);
+    skew::even_out(round);
+    metadata_voters::next_step(&round.snapshot).unwrap_or_else(|reason| {
+        round.block(reason, None);
+        None
+    })
 }
 
 /// A plan that is being made. The snapshot's metadata includes the changes so far.

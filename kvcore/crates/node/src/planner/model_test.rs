@@ -30,6 +30,8 @@ pub(super) struct Model {
     pub(super) blocked: Vec<(Reason, Blocked)>,
     /// Operations per second, for the partitions that have any.
     pub(super) rates: BTreeMap<PartitionId, u64>,
+    /// Whether new replicas never catch up.
+    pub(super) has_slow_copies: bool,
 }
 
 impl Model {
@@ -53,6 +55,7 @@ impl Model {
             now: Instant::now(),
             blocked: Vec::new(),
             rates: BTreeMap::new(),
+            has_slow_copies: false,
         };
         model.start(leader);
         model
@@ -213,7 +216,12 @@ impl Model {
                     "{change:?}: {now:?} to {then:?}"
                 );
                 let least = now.len().min(self.state.replication_factor());
-                assert!(then.len() >= least, "{change:?} shrinks {now:?}");
+                let is_hurried = |node: &NodeId| {
+                    self.processes[node].report.hurries || self.state.stop.members.contains(node)
+                };
+                let may_shrink =
+                    now.iter().any(is_hurried) && then.iter().any(|node| self.state.stays(*node));
+                assert!(then.len() >= least || may_shrink, "{change:?} shrinks {now:?}");
             }
         }
         match voters {
@@ -238,7 +246,8 @@ impl Model {
     /// The partitions' leaders take one step of each move and split.
     fn advance_groups(&mut self) {
         for (partition, step) in self.state.moves.clone() {
-            let target_works = step.add.is_none_or(|replica| self.works(replica.node));
+            let target_works =
+                step.add.is_none_or(|replica| self.works(replica.node) && !self.has_slow_copies);
             if !self.most_work(&self.holders(partition))
                 || !self.most_work(&self.targets(partition))
             {

@@ -41,6 +41,8 @@ pub(crate) enum Reason {
     Refused,
     /// groups do not shrink while a drain can wait for silent members
     AwaitsMembers,
+    /// all members are stopping, so no replica moves
+    Stopping,
     /// the replicas of a silent node are rebuilt when its timeout ends
     NotDeadYet,
     /// rebalancing is paused; run `distkv resume`

@@ -59,6 +59,7 @@ fn command(model: &mut Model, verb: &str, given: &Arguments) {
             let auto_split = given.value("auto_split");
             model.state.rescale(Rescale::new(replication_factor, auto_split, None)).unwrap();
         }
+        "slow-copies" | "fast-copies" => model.has_slow_copies = verb == "slow-copies",
         "fail" => model.memory.failed = given.has("commits"),
         "split" => model
             .commit(Change::RequestSplit { partition: PartitionId(given.0[0].parse().unwrap()) }),
@@ -84,8 +85,11 @@ fn node_command(model: &mut Model, verb: &str, node: NodeId, given: &Arguments) 
         "elect" => model.elect(node),
         "drain" => {
             model.process(node).report.awaits_members = given.has("awaiting");
+            model.process(node).report.hurries = given.has("hurried");
             model.commit(Change::Leave { node });
         }
+        "stop" => model.commit(Change::JoinStop { node }),
+        "resume" => model.commit(Change::LeaveStop { node }),
         "load" => {
             let led = model.state.table.iter().filter(|(_, placed)| placed.preferred == Some(node));
             model.rates.extend(led.map(|(id, _)| (id, given.value("rate").unwrap())));
@@ -125,6 +129,7 @@ fn query(model: &mut Model, verb: &str, given: &Arguments) -> String {
             members().map(|node| led(node).map(|(_, rate)| rate).sum::<u64>()).join(" ")
         }
         "partitions" => state.table.layout.count().to_string(),
+        "stop" => state.stop.number.to_string(),
         "moves" => state.moves.len().to_string(),
         "zones" => {
             let zones = |id| {

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use kvcore_rpc::message::Blocked;
 use kvcore_runtime::spawn_blocking;
-use kvcore_state::metadata::{Change, Member};
+use kvcore_state::metadata::Change;
 use kvcore_types::Result;
 use tokio::time::Instant;
 
+use super::copying::Copying;
 use super::leadership::has_slow_log;
 use crate::context::{ClusterView, Disk};
 use crate::health::report::{self, Sizes};
@@ -45,17 +46,10 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
             // This state would be stale by the time the node leads again.
             scheduler = Scheduler::default();
             cluster.process.blocked.lock().clear();
+            *cluster.process.copying.lock() = None;
         }
         drop(tokio::time::timeout_at(host.pause(PERIOD).deadline(), watch.changed()).await);
     }
-}
-
-/// Whether the archive's last record may be final, although another member could now get replicas. That member would not wait
-/// for the archive, so nothing moves until a later record has withdrawn the promise.
-fn awaits_archive(cluster: &ClusterView) -> bool {
-    let stays = |member: &Member| member.node != cluster.node && member.is_active();
-    cluster.process.archive.as_ref().is_some_and(|archive| archive.get().is_synchronous())
-        && cluster.state().members.values().any(stays)
 }
 
 #[derive(Default)]
@@ -63,6 +57,7 @@ struct Scheduler {
     memory: Memory,
     sizes: Sizes,
     fetched: Option<Instant>,
+    copying: Copying,
     /// The reasons that have been logged and still apply.
     logged: BTreeSet<Reason>,
 }
@@ -75,7 +70,8 @@ impl Scheduler {
         disk: &Disk,
         term: u64,
     ) -> Result<()> {
-        if awaits_archive(cluster) {
+        // The new member would not wait for the archive, so nothing moves until a later record has withdrawn the promise.
+        if cluster.stops_alone() && cluster.has_other_staying_member() {
             return Ok(());
         }
         let complete = cluster.state().table.iter().all(|(id, _)| self.sizes.contains_key(&id));
@@ -85,6 +81,8 @@ impl Scheduler {
             self.fetched = Some(Instant::now());
         }
         let mut snapshot = Snapshot { sizes: self.sizes.clone(), ..Snapshot::observe(cluster) };
+        *cluster.process.copying.lock() =
+            self.copying.update(&snapshot.state, &self.sizes, snapshot.now);
         snapshot.health.insert(cluster.node, report::with_round_trips(cluster, host, disk));
         let Plan { changes, voters, blocked } = self.plan(snapshot).await;
         self.publish(cluster, blocked);

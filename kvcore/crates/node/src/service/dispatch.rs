@@ -19,7 +19,7 @@ use kvcore_types::access::Principal;
 use kvcore_types::level;
 use kvcore_types::log_limit::LogLimit;
 use kvcore_types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -47,6 +47,8 @@ pub(crate) struct Handlers {
     readiness: watch::Sender<bool>,
     availability: watch::Sender<bool>,
     probed: OnceLock<()>,
+    /// How far the start has come with the archive's data.
+    start_progress: OnceLock<Arc<Mutex<Option<String>>>>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
     stopped: OnceLock<Option<Departure>>,
     metrics: Metrics,
@@ -76,6 +78,7 @@ impl Handlers {
             readiness,
             availability: watch::Sender::new(false),
             probed: OnceLock::new(),
+            start_progress: OnceLock::new(),
             stopped: OnceLock::new(),
         })
     }
@@ -100,6 +103,11 @@ impl Handlers {
         self.probed.get().is_some()
     }
 
+    /// Tells callers of this progress while the node is starting.
+    pub(crate) fn show_progress(&self, progress: Arc<Mutex<Option<String>>>) {
+        self.start_progress.get_or_init(|| progress);
+    }
+
     /// Rejects all further requests.
     pub(crate) fn close(&self) {
         self.stopped.get_or_init(|| None);
@@ -117,7 +125,10 @@ impl Handlers {
     fn not_serving(&self) -> Error {
         let error = Error::not_serving;
         match self.stopped.get() {
-            None => error("it is still starting; retry later"),
+            None => match self.start_progress.get().and_then(|progress| progress.lock().clone()) {
+                Some(progress) => error(&format!("it is waiting for {progress}; retry later")),
+                None => error("it is still starting; retry later"),
+            },
             Some(None) => error("it was stopped; restart it or use another node"),
             Some(Some(Departure::Removed)) => {
                 error("it was removed from the cluster; use another node")
@@ -184,6 +195,7 @@ impl Handlers {
         {
             core.cluster.check_joined()?;
         }
+        let gate = ArchiveGate::of(&core, &request, timeout);
         Ok(match request {
             request::Body::Execute(execute) => {
                 let permit = self.in_flight.take_for(Owner(execute.owner), weight(&execute))?;
@@ -195,14 +207,26 @@ impl Handlers {
                         Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
                         None => timeout,
                     };
-                    let executed = kv::run(&core.service, execute, permit, timeout).await;
+                    let mut executed = kv::run(&core.service, execute, permit, timeout).await;
+                    if let Some(gate) = gate {
+                        let failure = executed.as_ref().err().map(Error::kind);
+                        executed = gate.pass(&core, failure).await.and(executed);
+                    }
                     if let Some(timer) = timer {
                         timer.finish(executed.as_ref().err().map(Error::kind));
                     }
                     executed.map(reply::Body::Executed)
                 }))
             }
-            request => serve(core, &self.metrics.requests, caller, request, timeout)?,
+            request => {
+                let gated = gate.map(|gate| (gate, core.clone()));
+                let answer = serve(core, &self.metrics.requests, caller, request, timeout)?;
+                let Some((gate, core)) = gated else { return Ok(answer) };
+                Box::pin(async move {
+                    let reply = answer.await;
+                    gate.pass(&core, reply.as_ref().err().map(Error::kind)).await.and(reply)
+                })
+            }
         })
     }
 }
@@ -257,13 +281,9 @@ impl Handler for Handlers {
         // The permission may be revoked while a poll waits.
         let recheck = (description.priority == Priority::Poll && !origin.principal.may_be_node())
             .then(|| (core.clone(), origin.principal.clone(), request.clone()));
-        let gate = ArchiveGate::of(&core, &request, timeout);
         let mut answer = self
             .dispatch(core, &mut timer, caller, request, timeout)
             .unwrap_or_else(|error| failed(self.record_denial(origin.ip, operation, error)));
-        if let Some(gate) = gate {
-            answer = Box::pin(gate.hold(answer));
-        }
         if let Some((core, principal, mut request)) = recheck {
             answer = answer
                 .map(move |reply| authorize(&core.cluster, &principal, &mut request).and(reply))
@@ -349,6 +369,9 @@ impl Monitored for Handlers {
 
     fn probed(&self) {
         self.probed.get_or_init(|| ());
+        if let Some(core) = self.core.read().as_ref().filter(|_| self.can_serve()) {
+            core.cluster.process.surplus.lock().note_passed_probe();
+        }
     }
 
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {
@@ -447,16 +470,6 @@ fn serve(
         }
         request::Body::Ping(ping) => ready_reply(pong(&core, requests, caller, &ping).into()),
         request::Body::Join(join) => {
-            if core
-                .cluster
-                .process
-                .archive
-                .as_ref()
-                .is_some_and(|archive| archive.get().is_synchronous())
-            {
-                let message = "the cluster's last member is stopping; its data returns from the archive once it has exited";
-                return Err(Error::new(Kind::Unavailable, message));
-            }
             async_reply(async move { admit(&core.cluster, join, timeout).await })
         }
         request::Body::Propose(propose) => Box::pin(async move {

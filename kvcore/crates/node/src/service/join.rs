@@ -36,6 +36,13 @@ pub(super) async fn admit(
     if !state.is_bootstrapped() {
         return Err(Error::new(Kind::Unavailable, "the cluster is not bootstrapped yet"));
     }
+    let archive = cluster.process.archive.as_ref();
+    let has_archive = archive.is_some_and(|own| Some(own.id) == join.archive);
+    // The new member would not wait for the archive.
+    if cluster.stops_alone() || state.stop.is_active() && !has_archive {
+        let message = "the cluster is stopping; its data returns from the archive once its members have exited";
+        return Err(Error::new(Kind::Unavailable, message));
+    }
     let node = convert::node_id(join.node)
         .ok_or_else(|| Error::invalid_argument("the join request has no node id"))?;
     check_address(&join.address)?;

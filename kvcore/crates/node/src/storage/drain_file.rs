@@ -91,6 +91,9 @@ pub struct DrainReport {
     pub left: Option<Duration>,
     /// The state of the drain.
     pub status: DrainStatus,
+    /// How far the copying of replicas has come, while the drain waits for that.
+    #[serde(default)]
+    pub progress: Option<String>,
 }
 
 /// One handle on the file.
@@ -206,6 +209,7 @@ mod tests {
             limit: Duration::MAX,
             left: None,
             status: DrainStatus::Drained,
+            progress: None,
         };
         node.set_report(&report);
         let other = DrainFile::open(dir.path()).unwrap();

@@ -20,7 +20,7 @@ pub fn applied(view: &dyn View, group: GroupId) -> Result<Option<Position>> {
 
 /// The position of a group that is created with state. Its log starts after it, so a replica that starts empty gets that
 /// state as a snapshot.
-pub(crate) const INITIAL: Position = Position { term: 1, index: 1 };
+pub const INITIAL: Position = Position { term: 1, index: 1 };
 
 /// Creates a single-replica group from its data in the engine. Write errors surface when the WAL is closed.
 pub fn create(log: &Log, node: NodeId, batch: &mut Batch) -> Result<()> {

@@ -106,12 +106,12 @@ pub fn describe(request: &Body) -> Description<'_> {
             None => (counted(Label::Status), User, Local, Control),
         },
         Body::Backup(request) => {
-            use backup::Step::{Archived, Begin, Confirm, Inspect, Keep, Pin, Read, ReadChanges, Resolve, Select};
+            use backup::Step::{Archived, Begin, Confirm, Inspect, Keep, LogStop, Pin, Read, ReadChanges, Resolve, Select, WriteRecord};
             let permission = match request.step {
                 Some(Begin(_)) => Needs::BackupAudited(Audit::Text("Backup")),
                 Some(Read(_) | Keep(_)) | None => Needs::Backup,
                 Some(Pin(_) | Confirm(_) | Resolve(_)) => Node,
-                Some(Inspect(_) | Select(_) | ReadChanges(_) | Archived(_)) => Node,
+                Some(Inspect(_) | Select(_) | ReadChanges(_) | Archived(_) | WriteRecord(_) | LogStop(_)) => Node,
             };
             (uncounted("backup"), permission, Local, Control)
         }

@@ -341,6 +341,22 @@ pub enum Change {
         /// Whether it may replace a quota that refuses writes.
         replace: bool,
     },
+    /// Makes a member rely on the archive's final record, and begins a stop unless one is in progress. This and the later
+    /// variants need level 19.
+    JoinStop {
+        /// The member.
+        node: NodeId,
+    },
+    /// Undoes `JoinStop`. The stop continues until it is cancelled.
+    LeaveStop {
+        /// The member.
+        node: NodeId,
+    },
+    /// Cancels a stop. Refused while a member that relies on it holds a replica.
+    CancelStop {
+        /// The next number. Nothing changes if the cluster has reached it.
+        number: u64,
+    },
 }
 
 /// The result of a [`Change`].

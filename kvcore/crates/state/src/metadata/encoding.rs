@@ -11,6 +11,7 @@ use super::change::{Change, Decision};
 use super::policy::Policy;
 use super::records::{Quotas, Scale};
 use super::state::State;
+use super::stops::Stop;
 
 /// The format version, written as the first byte.
 pub(super) const FORMAT: u8 = 3;
@@ -58,8 +59,10 @@ impl State {
         let with_deploys = (with_quotas, &self.ephemeral, &self.backup);
         let with_auto = (with_deploys, self.scale.auto_partitions);
         let with_attributes = ((with_auto, &self.machines), &self.attributes);
+        let with_evicting = (with_attributes, &self.quotas.evicting);
         match self.level {
-            level::EVICTION.. => encode(&(with_attributes, &self.quotas.evicting), header),
+            level::STOPS.. => encode(&(with_evicting, &self.stop), header),
+            level::EVICTION.. => encode(&with_evicting, header),
             level::ATTRIBUTES.. => encode(&with_attributes, header),
             level::MACHINES.. => encode(&(with_auto, &self.machines), header),
             level::AUTO_PLACEMENT.. => encode(&with_auto, header),
@@ -85,7 +88,13 @@ impl State {
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
                 let mut evicting = BTreeMap::new();
+                let mut stop = Stop::default();
                 let (((all, auto_partitions), machines), attributes) = match level {
+                    level::STOPS.. => {
+                        let rest;
+                        ((rest, evicting), stop) = parse(bytes, &[])?;
+                        rest
+                    }
                     level::EVICTION.. => {
                         let rest;
                         (rest, evicting) = parse(bytes, &[])?;
@@ -111,6 +120,7 @@ impl State {
                     backup,
                     machines,
                     attributes,
+                    stop,
                     ..state
                 };
                 (state, policy, scale)

@@ -6,6 +6,7 @@
 //! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
 //!   and splits in progress) and its transitions. `records` defines its parts.
 //! - `roles`: ephemeral members and spares; `attributes`: tagged facts about members; `backups`: the latest scheduled backup.
+//! - `stops`: the members that rely on the archive's final record.
 //! - `key_groups`: the rules that place related keys together.
 //! - `policy`: users, roles and token hashes; `access_list`: their listing for administrators.
 //! - `quotas`: limits on request rates and sizes, and the time of the last backup.
@@ -35,6 +36,7 @@ mod roles;
 mod scaling;
 mod settings;
 mod state;
+mod stops;
 mod store;
 mod watch;
 
@@ -45,4 +47,5 @@ pub use policy::{Policy, Rights};
 pub use records::{BackupAttempt, Member, Move, Quotas, Role, SplitStep};
 pub use replica::{Metadata, MetadataOptions};
 pub use state::State;
+pub use stops::{Stop, is_stopping};
 pub use store::{stored, write as write_state};

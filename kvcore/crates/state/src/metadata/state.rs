@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::change::{Change, Decision, NewMember};
 use super::policy::Policy;
 use super::records::{BackupAttempt, Ephemeral, KeyGroups, Member, Move, Quotas, Scale};
+use super::stops::Stop;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 
 /// The first metadata replica has a fixed id, because it exists before ids can be issued.
@@ -66,9 +67,12 @@ pub struct State {
     /// The machines of the members that have reported theirs. Stored after that, from level 14 on.
     #[serde(skip)]
     pub machines: BTreeMap<NodeId, u64>,
-    /// The members' attributes, by member and tag. Stored last, from level 15 on.
+    /// The members' attributes, by member and tag. Stored after that, from level 15 on.
     #[serde(skip)]
     pub(super) attributes: BTreeMap<(NodeId, u32), Vec<u8>>,
+    /// The cluster's last stop. Stored last, from level 19 on.
+    #[serde(skip)]
+    pub stop: Stop,
 }
 
 impl State {
@@ -275,6 +279,9 @@ impl State {
                 self.begin_backup(number, node, began_ms)
             }
             Change::EndBackup { number, failure } => self.end_backup(number, failure),
+            Change::JoinStop { node } => self.join_stop(node),
+            Change::LeaveStop { node } => self.leave_stop(node),
+            Change::CancelStop { number } => self.cancel_stop(number),
             Change::Raise { level, members } => self.raise_level(level, &members),
             Change::Access { change, session_key } => {
                 let allowed = level::require(self.level, level::ACCESS_CONTROL, "managing users");

@@ -103,6 +103,7 @@ pub fn write(state: &State, before: Option<&State>, batch: &mut Batch) -> Result
         backup: state.backup.clone(),
         machines: state.machines.clone(),
         attributes: state.attributes.clone(),
+        stop: state.stop.clone(),
         members: Default::default(),
         policy: Default::default(),
     };

@@ -14,7 +14,7 @@ use kvcore_types::{
     injected, limits,
 };
 
-use super::backup::{Changes, Restore};
+use super::backup::{Changes, Restore, StopSignal};
 use super::entry::Entry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
@@ -38,6 +38,9 @@ pub(super) struct Partition {
     pub(super) queues: queues::apply::State,
     pub(super) restore: Restore,
     pub(super) changes: Changes,
+    /// The number of the last stop, and where the node learns of it.
+    pub(super) stop: u64,
+    pub(super) signal: StopSignal,
     pub(super) split: split::apply::Record,
     pub(super) tracker: Tracker,
     /// Shares the header's time with the proposer.
@@ -97,6 +100,8 @@ impl Partition {
             queues: Default::default(),
             restore: Restore::default(),
             changes: Changes::default(),
+            stop: 0,
+            signal: StopSignal::default(),
             split: Default::default(),
             tracker: Tracker::default(),
             log_time: LogTime::default(),
@@ -354,6 +359,7 @@ impl Apply for Partition {
         self.set_key_groups(key_groups::apply::Record::read(view.as_ref(), self.group)?);
         self.tracker.loaded(self.split.sealed);
         self.changes.loaded(offline::applied(view.as_ref(), self.group)?.map_or(0, |at| at.index));
+        self.load_stop(view.as_ref())?;
         self.sessions.load(view.as_ref())
     }
 
@@ -391,7 +397,9 @@ impl Apply for Partition {
         });
         let outcomes: Result<Vec<Outcome>> = outcomes.collect();
         self.journal.end_entry(batch)?;
-        self.changes.record(at.index, batch.operations_from(earlier));
+        if self.changes.record(at.index, batch.operations_from(earlier)) {
+            self.signal.count_change();
+        }
         self.store_header(batch)?;
         Ok(Reply::Outcomes(outcomes?))
     }

@@ -62,7 +62,7 @@ mod watch;
 mod writer;
 
 pub use apply::state_machine;
-pub use backup::ChangeBudget;
+pub use backup::{ChangeBudget, SavedChanges, StopSignal};
 pub use backup::{Export, Importer, Pinned, Summary, commits};
 pub use expiry::Evictable;
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};

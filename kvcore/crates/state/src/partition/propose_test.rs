@@ -24,6 +24,7 @@ async fn start_leader(engine: Arc<dyn Engine>, env: Environment) -> Replica {
     let limits = Limits::default();
     let pool = Pool::new(Identity::default(), None, &limits, env.clone());
     let replica = Replica::start(ReplicaOptions {
+        signal: Default::default(),
         expiry: Default::default(),
         confirmer: kvcore_raft::Confirmer::new(pool.clone(), Timers::default().heartbeat),
         reads: Default::default(),

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::apply::Partition;
+use super::backup::StopSignal;
 use super::cache_leases::CacheLeases;
 use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
@@ -69,6 +70,8 @@ pub struct ReplicaOptions {
     pub expiry: Arc<ExpiryLimit>,
     /// The node's leadership confirmations.
     pub confirmer: Confirmer,
+    /// Where the node learns of stops.
+    pub signal: StopSignal,
 }
 
 /// A running replica of one partition. Usable from any task.
@@ -121,8 +124,10 @@ impl Replica {
     pub async fn start(options: ReplicaOptions) -> Result<Replica> {
         let ReplicaOptions { partition, engine, limit_doublings, env, .. } = options;
         let session_limit = limits::SESSIONS_PER_PARTITION;
-        let apply = Partition::new(partition, engine.clone(), session_limit, options.reads.apply)
-            .with_limit_doublings(limit_doublings);
+        let mut apply =
+            Partition::new(partition, engine.clone(), session_limit, options.reads.apply)
+                .with_limit_doublings(limit_doublings);
+        apply.signal = options.signal;
         let entry_clock = EntryClock::new(apply.log_time(), env.clock.clone());
         let time = options.pool.time().clone();
         let log_history = LogHistory::new(apply.log_time(), time.clone(), env.clock.clone());

@@ -26,6 +26,7 @@
 //!                           12 key groups  the rules, and the fence of a declaration
 //!                           13 queue       0 | a queue's key prefix: its counts, and the ends of its lists
 //!                                          1 | a job's state key: its neighbours in a list
+//!                           14 stop        the number of the cluster's last stop
 //! ```
 //!
 //! An attempt is one try to commit a transaction: home partition u16 | index u64 | nonce u64.
@@ -60,6 +61,7 @@ const RESTORE: u8 = 10;
 const SPLIT: u8 = 11;
 const KEY_GROUPS: u8 = 12;
 const QUEUE: u8 = 13;
+const STOP: u8 = 14;
 
 /// The prefix of a group's user keys in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -249,6 +251,11 @@ pub fn key_groups(group: GroupId) -> Vec<u8> {
     meta(group, KEY_GROUPS)
 }
 
+/// The key of the number of the last stop that a partition has logged.
+pub fn stop(group: GroupId) -> Vec<u8> {
+    meta(group, STOP)
+}
+
 /// The key of a queue's record.
 pub fn queue(group: GroupId, prefix: &[u8]) -> Vec<u8> {
     tagged(group, QUEUE, &[0], prefix)
@@ -291,7 +298,7 @@ pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
         (_, [WATCH, 2, ..]) => Subject::Journal,
         (_, [SESSION, ..]) => Subject::Session,
         (_, [TRANSACTION, 2, ..]) => Subject::Decision,
-        (_, [ELAPSED | RESTORE | KEY_GROUPS] | [WATCH, 0 | 1, ..]) => Subject::Partition,
+        (_, [ELAPSED | RESTORE | KEY_GROUPS | STOP] | [WATCH, 0 | 1, ..]) => Subject::Partition,
         (_, [REPLICA | APPLIED | STATE | SPLIT] | [TRANSACTION, 0 | 1, ..]) => Subject::Group,
         _ => return None,
     })

@@ -48,6 +48,8 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             | Coordination::CancelSplit(_)
             | Coordination::Restore(_, RestoreStep::Check) => Some(vec![]),
             Coordination::Restore(..) | Coordination::Seal(_) | Coordination::Declare(_) => None,
+            // No holder of a read lease may answer without having applied it.
+            Coordination::Stop(_) => None,
         }
     }
 }

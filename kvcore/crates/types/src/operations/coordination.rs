@@ -1,6 +1,6 @@
 //! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5),
 //! splits (level 6), increments that keep an expiry (level 8), key groups and queues (levels 9 and 12), eviction and
-//! increments within a value (level 18).
+//! increments within a value (level 18), and stops (level 19).
 
 use std::time::Duration;
 
@@ -111,6 +111,8 @@ pub enum Coordination<B = Bytes> {
         /// The integer's offset in the value.
         offset: u32,
     },
+    /// Raises the number of the cluster's last stop. While it is odd, replies wait for the archive.
+    Stop(u64),
 }
 
 /// A step of a restore. Each is idempotent, and returns whether the partition still accepts the backup's keys.
@@ -172,6 +174,7 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             Coordination::Lease(..)
             | Coordination::Restore(..)
             | Coordination::Seal(_)
+            | Coordination::Stop(_)
             | Coordination::CancelSplit(_) => 0,
             Coordination::Claim { queue, .. } | Coordination::ClaimMany { queue, .. } => {
                 bytes(queue)

@@ -106,6 +106,14 @@ pub enum Bug {
     UnleasedRead,
     /// The archive omits locks and elections.
     UnarchivedLocks,
+    /// Only the partitions' present leaders know of a stop.
+    UnloggedStop,
+    /// A record is final although its cut was taken before the partitions logged the stop.
+    PrematureFinalRecord,
+    /// Members that are left without a quorum after a final record do not close the epoch.
+    UnclosedEpoch,
+    /// The partitions resume after a stop without a record that cancels it.
+    UncancelledStop,
 }
 
 /// Whether the bug is enabled.

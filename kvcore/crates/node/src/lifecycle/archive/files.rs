@@ -3,18 +3,21 @@
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kvcore_archive::{Archive, Standing};
 use kvcore_runtime::blocking;
+use kvcore_state::partition::Replica;
 use kvcore_types::config::NodeConfig;
 use kvcore_types::{ClusterId, Kind, Result};
 use tokio::time::Instant;
 
-use super::{End, Member, RETRY};
+use super::{End, Member, RETRY, lone_stop};
 use crate::context::Core;
 use crate::lifecycle::waiting::Waiting;
+use crate::saved_changes;
 use crate::storage::directory;
 
 /// An outage of the archive delays a restart by this long.
@@ -96,20 +99,34 @@ pub(in crate::lifecycle) async fn claim_before_serving(
     }
 }
 
-/// Makes writes wait for the archive if an earlier run may have left a final record. Call it before the node serves.
-pub(in crate::lifecycle) async fn resume(core: &Core) -> Result<()> {
-    let storage = core.disk.storage.clone();
-    if let Some(state) = &core.cluster.process.archive
-        && blocking(move || storage.directory().map_or(Ok(false), directory::is_marked_final))
-            .await?
-    {
-        // The drain ends this unless it continues, as on the next host of a shared store.
-        state.update(|progress| {
-            progress.may_be_final = true;
-            progress.wants_final = core.options.ephemeral;
-        });
+/// Makes replies wait for the archive if its last record may be final. `final_stop` is the number of the stop that the start
+/// has found there. Call it before the node serves.
+pub(in crate::lifecycle) async fn resume(core: &Core, final_stop: Option<u64>) -> Result<()> {
+    if let Some((state, number)) = core.cluster.process.archive.as_ref().zip(final_stop) {
+        // The replicas lack it if their directory is an older copy.
+        state.signal.raise(number);
+        state.note_stop(number);
     }
-    Ok(())
+    lone_stop::resume(core).await
+}
+
+/// Keeps the changed keys of replicas that have stopped for the next start. Without them, that start only causes a base.
+pub(in crate::lifecycle) async fn save_changes(core: &Core, replicas: Vec<Arc<Replica>>) {
+    let storage = core.disk.storage.clone();
+    let cluster = core.cluster.id;
+    let save = move || {
+        let mut all = saved_changes::ByReplica::new();
+        for replica in replicas {
+            all.extend(replica.save_changes().map(|changes| (replica.id(), changes)));
+        }
+        storage.check_in_place()?;
+        storage.directory().map_or(Ok(()), |dir| saved_changes::save(dir, cluster, &all))
+    };
+    if core.cluster.process.archive.is_some()
+        && let Err(error) = blocking(save).await
+    {
+        tracing::debug!(%error, "cannot save the keys that the archive lacks");
+    }
 }
 
 impl Member<'_> {
@@ -132,22 +149,5 @@ impl Member<'_> {
             };
             drop(blocking(mark).await);
         }
-    }
-
-    /// Durably records whether the archive's last record may be final: before one is written, and after another follows it.
-    pub(super) async fn set_may_be_final(&self, may_be_final: bool) -> Result<()> {
-        if self.state.get().may_be_final == may_be_final {
-            return Ok(());
-        }
-        let storage = self.core.disk.storage.clone();
-        blocking(move || {
-            storage.directory().map_or(Ok(()), |dir| directory::mark_final(dir, may_be_final))
-        })
-        .await?;
-        self.state.update(|progress| {
-            progress.may_be_final = may_be_final;
-            progress.is_final = false;
-        });
-        Ok(())
     }
 }

@@ -1,15 +1,22 @@
 //! A node's part in the archive. ADR 0036 describes the protocol.
 //!
-//! - `writer` copies the cluster to the archive, on the metadata leader.
+//! - `writer` copies the cluster to the archive, on the metadata leader. `rounds` writes its records, and `uploads` their keys.
+//! - `requests` asks it for a record, on any member.
 //! - `watcher` finds out on the other members whether the cluster was superseded, and gives up one that has no data left.
 //! - `recovery` claims the archive for a new cluster. `silence` decides for both that the old cluster has ended.
-//! - `lease` lets the last member serve after its final record.
+//! - `lease` lets a member serve after a final record, and `stranded` ends a cluster that loses a quorum after one.
+//! - `lone_stop` is the stop of a cluster at the previous release's feature level.
 //! - `files` has what a start checks, and the marks that a node leaves in its directory.
 
 mod files;
 mod lease;
+mod lone_stop;
 mod recovery;
+mod requests;
+mod rounds;
 mod silence;
+mod stranded;
+mod uploads;
 mod watcher;
 mod writer;
 
@@ -25,7 +32,7 @@ use kvcore_types::{Error, Result};
 use tokio::time::Instant;
 
 pub(super) use self::files::{
-    claim_before_serving, has_ended, resume, show_progress, standing_at_start,
+    claim_before_serving, has_ended, resume, save_changes, show_progress, standing_at_start,
 };
 pub(super) use self::recovery::{Recovered, Recovery};
 use self::watcher::Watcher;
@@ -81,6 +88,8 @@ pub(super) async fn run(core: Arc<Core>) {
     let end = tokio::select! {
         end = write_or_watch(&member).boxed() => end,
         end = lease::renew(&member).boxed() => end,
+        end = stranded::run(&member).boxed() => end,
+        never = requests::run(&member).boxed() => match never {},
     };
     member.stop(end).await;
 }
@@ -103,6 +112,7 @@ async fn write_or_watch(member: &Member<'_>) -> End {
             }
         } else {
             state.set_retention_failure(None);
+            state.set_usual_upload(Duration::ZERO);
             Box::pin(watcher.step(member)).await
         };
         match result {
@@ -111,10 +121,13 @@ async fn write_or_watch(member: &Member<'_>) -> End {
             Err(error) => {
                 member.report(Some(&error)).await;
                 tokio::time::sleep(RETRY).await;
-                if member.has_lasting_failure() {
-                    let mut progress = state.progress.subscribe();
-                    let awaited = progress.wait_for(|progress| progress.is_synchronous()).map(drop);
-                    drop(tokio::time::timeout(SLOW_RETRY, awaited).await);
+                let next = Instant::now() + SLOW_RETRY;
+                while member.has_lasting_failure()
+                    && !member.is_stopping()
+                    && !state.may_be_final()
+                    && Instant::now() < next
+                {
+                    tokio::time::sleep(PERIOD).await;
                 }
             }
         }
@@ -148,6 +161,10 @@ pub(super) async fn flush(core: &Core, limit: Duration) {
     .await;
 }
 
+async fn warn_of_damage(damage: Error) {
+    warn_of_risk(format!("a new base is written, because {damage}")).await;
+}
+
 fn leads(cluster: &ClusterView) -> bool {
     let group = cluster.metadata.group();
     group.leads() && group.has_working_leader() && cluster.state().is_bootstrapped()
@@ -174,6 +191,7 @@ impl<'a> Member<'a> {
             Standing::Empty => ControlFlow::Continue(None),
             Standing::Own(head) => {
                 self.mark_claimed().await;
+                self.state.note_stop(head.stop());
                 ControlFlow::Continue(Some(*head))
             }
             Standing::Ended(cause) => ControlFlow::Break(End::Complete(cause)),
@@ -200,6 +218,17 @@ impl<'a> Member<'a> {
             self.mark_claimed().await;
         }
         Ok(head)
+    }
+
+    /// Whether a final record is wanted.
+    fn is_stopping(&self) -> bool {
+        let cluster = &self.core.cluster;
+        cluster.state().stop.is_active() || cluster.process.drain_state().phase.is_saving()
+    }
+
+    /// Whether a drain or a reply may be waiting for the writer.
+    fn is_record_awaited(&self) -> bool {
+        self.is_stopping() || self.state.may_be_final()
     }
 
     fn has_lasting_failure(&self) -> bool {
@@ -230,10 +259,11 @@ impl<'a> Member<'a> {
         let lasting = is_new && self.has_lasting_failure();
         if lasting || self.warned.lock().is_none_or(|at| at.elapsed() >= REMINDER) {
             *self.warned.lock() = Some(Instant::now());
-            warn_of_risk(format!(
-                "the archive is not being updated, and the node keeps serving: {error}"
-            ))
-            .await;
+            let effect = match self.state.may_be_final() {
+                true => "calls wait for it because the cluster is stopping",
+                false => "the node keeps serving",
+            };
+            warn_of_risk(format!("the archive is not being updated, and {effect}: {error}")).await;
         }
     }
 

@@ -5,11 +5,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvcore_archive::backup::{Reader, RestoreOptions, revision_at};
-use kvcore_archive::{Archive, Claim, Epoch, Head, Point, SILENCE, show_time};
+use kvcore_archive::backup::{Header, Reader, RestoreOptions, revision_at};
+use kvcore_archive::{
+    Archive, Claim, Epoch, Head, NextRecord, Point, Position, SILENCE, show_time,
+};
+use kvcore_raft::offline;
 use kvcore_runtime::blocking;
+use kvcore_state::metadata::State;
+use kvcore_state::partition::SavedChanges;
 use kvcore_types::config::NodeConfig;
-use kvcore_types::{ClusterId, Environment, Error, Kind, Result, Revision};
+use kvcore_types::{ClusterId, Environment, Error, Kind, PartitionId, Result, Revision};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -17,6 +22,7 @@ use super::lease::SUCCESSOR_WAIT;
 use super::silence::{POLL_INTERVAL, Silence};
 use crate::lifecycle::waiting::{Waiting, warn};
 use crate::offline::restore::Plan;
+use crate::saved_changes;
 
 /// A starting node's view of the archive.
 pub(in crate::lifecycle) struct Recovery {
@@ -155,9 +161,8 @@ impl Recovery {
             let point = head.point()?.clone();
             Some(if own.is_some() { point } else { point.with_final(head.is_final()) })
         });
-        waiting.set(format_args!("the data to be downloaded archive=`{}`", archive.location()));
         let data = match &point {
-            Some(point) => Mutex::new(Some(self.download(&archive, point).await?)),
+            Some(point) => Mutex::new(Some(self.download(&archive, point, waiting).await?)),
             None => Mutex::default(),
         };
         waiting.set(format_args!("the archive to accept a claim archive=`{}`", archive.location()));
@@ -199,12 +204,19 @@ impl Recovery {
         self.claimed
     }
 
-    async fn download(&self, archive: &Archive, point: &Point) -> Result<(Plan, Reader)> {
-        let file = archive.fetch(point, self.scratch.clone()).await?;
+    async fn download(
+        &self,
+        archive: &Archive,
+        point: &Point,
+        waiting: &Waiting,
+    ) -> Result<(Plan, Reader)> {
+        let report = waiting.for_copy("the archive's data to be downloaded");
+        let file = archive.fetch(point, self.scratch.clone(), &report).await?;
         let options = self.options.clone();
         let env = self.env.clone();
         let planned = blocking(move || {
-            let reader = Reader::new(Box::new(file), 0)?;
+            let bytes = file.metadata()?.len();
+            let reader = Reader::new(Box::new(file), bytes)?;
             if reader.header().tls && !options.tls.is_enabled() && !options.allow_plaintext {
                 let message = "the archive's cluster ran with TLS; set secret_file (--secret-file) or tls_dir (--tls-dir), or allow_plaintext to run without it";
                 return Err(Error::invalid_argument(message));
@@ -231,6 +243,35 @@ impl Recovered {
     /// Before this time, a member of the old cluster may still answer reads.
     pub(in crate::lifecycle) fn serves_from(&self) -> Instant {
         self.serves_from
+    }
+
+    /// Lets the cluster build on the runs that it has been restored from, so that its first record needs no base. `header` is
+    /// that of the restored state, and `dir` the founder's directory.
+    pub(in crate::lifecycle) async fn inherit(
+        &self,
+        header: Header,
+        downtime_ms: u64,
+        cluster: ClusterId,
+        dir: Option<&Path>,
+    ) {
+        let Some((point, dir)) = self.point.as_ref().zip(dir.map(Path::to_owned)) else { return };
+        let index = offline::INITIAL.index;
+        let partitions = 0..header.settings.partitions;
+        let positions = partitions.clone().map(|id| (id, Position { index, elapsed: 0 })).collect();
+        let taken_ms = header.created_ms;
+        let next = NextRecord::new(header, positions, taken_ms);
+        let inherited = async {
+            if !self.epoch.inherit(point, downtime_ms, next).await? {
+                return Ok(());
+            }
+            let record = self.epoch.point().map_or(0, |first| first.sequence());
+            let replicas = partitions.map(|id| State::bootstrap_replica(PartitionId(id)));
+            let changes = replicas.map(|id| (id, SavedChanges::none(record, index))).collect();
+            blocking(move || saved_changes::save(&dir, cluster, &changes)).await
+        };
+        if let Err(error) = inherited.await {
+            tracing::debug!(%error, "the first record of the archive will be a base");
+        }
     }
 
     /// Tells the user which state the cluster has.

@@ -2,7 +2,7 @@
 //!
 //! If all members with data are lost, the others would keep new instances from recovering. They pass the same checks as a
 //! node that recovers, and close the epoch. Each then finds its cluster superseded, and starts again as a new node.
-//! After a final record they need only find that the last member is gone.
+//! After a final record they need only find that the members with data are gone.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::silence::{POLL_INTERVAL, Silence};
 use super::{End, Member};
-use crate::context::Core;
+use crate::context::{Core, LoneStop, Phase};
 use crate::lifecycle::contact::Contact;
 use crate::lifecycle::discovery::Discovery;
 use crate::lifecycle::other_services;
@@ -57,10 +57,15 @@ impl Watcher {
         if std::mem::replace(&mut self.stepped, Instant::now()).elapsed() > HEARTBEAT {
             self.checked = None;
         }
-        let unsettled =
-            stranded || member.state.get().may_be_final || member.state.failure().is_some();
+        let unsettled = stranded
+            || member.is_stopping()
+            || member.state.may_be_final()
+            || member.state.failure().is_some();
+        let awaits_record = cluster.process.drain_state().phase == Phase::Saving;
         let due = self.checked.is_none_or(|(at, earlier)| {
-            holds_data && leader != earlier || unsettled && at.elapsed() >= POLL_INTERVAL
+            awaits_record
+                || holds_data && leader != earlier
+                || unsettled && at.elapsed() >= POLL_INTERVAL
         });
         if !due {
             return Ok(None);
@@ -72,7 +77,7 @@ impl Watcher {
         };
         self.checked = Some((began, leader));
         member.report(None).await;
-        if !member.state.get().wants_final
+        if !member.wants_lone_stop(LoneStop::MayBeFinal)
             && leader.is_some()
             && !head.as_ref().is_some_and(|head| head.is_final())
         {
@@ -85,8 +90,8 @@ impl Watcher {
         }
     }
 
-    /// After a final record, the node gives up its cluster unless the last member still answers. The epoch stays open, so that
-    /// member may yet resume.
+    /// After a final record, the node gives up its cluster unless a member with data still answers. The epoch stays open, so that
+    /// those members may yet resume.
     async fn end_if_stopped(&mut self, member: &Member<'_>) -> Option<End> {
         let contacts = self.probe(member).await?;
         let is_free = |contact: &Contact| contact.is_dead() || has_no_data(contact);

@@ -24,6 +24,7 @@ struct State {
     own: Option<(Instant, Duration)>,
     directory: Option<(Instant, Duration)>,
     status: DrainStatus,
+    progress: Option<String>,
 }
 
 impl Drain {
@@ -75,6 +76,15 @@ impl Drain {
     /// The state of the latest drain.
     pub fn status(&self) -> DrainStatus {
         self.state.lock().status.clone()
+    }
+
+    /// How far the copying of replicas has come, while the drain waits for that.
+    pub(super) fn progress(&self) -> Option<String> {
+        self.state.lock().progress.clone()
+    }
+
+    pub(super) fn set_progress(&self, progress: Option<String>) {
+        self.state.lock().progress = progress;
     }
 
     pub(crate) fn set_status(&self, status: DrainStatus) {

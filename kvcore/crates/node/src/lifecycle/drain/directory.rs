@@ -83,7 +83,8 @@ impl DirectoryRequests {
         self.drain.set_requested_in_directory(self.last_request.map(|_| left));
         let left = self.drain.time_left();
         let status = self.drain.status();
-        let report = DrainReport { round: self.round, limit, left, status };
+        let progress = self.drain.progress();
+        let report = DrainReport { round: self.round, limit, left, status, progress };
         if self.written.as_ref() != Some(&report) {
             self.file.set_report(self.written.insert(report));
         }

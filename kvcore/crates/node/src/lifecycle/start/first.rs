@@ -103,7 +103,12 @@ impl Startup {
         let mut recovery = Recovery::new(&self.config, storage.directory(), &self.env);
         let mut membership = self.joiner().join_or_bootstrap(deadline, recovery.as_mut()).await?;
         if membership.bootstrap.is_some() {
-            let founder = Founder { node: self.identity.node, storage, options: &self.config };
+            let founder = Founder {
+                node: self.identity.node,
+                storage,
+                options: &self.config,
+                waiting: &self.waiting,
+            };
             if let Some(recovery) = &recovery {
                 let instances = u16::try_from(recovery.instances).ok();
                 self.expected =

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use kvcore_archive::backup::{Block, Totals};
@@ -11,7 +11,7 @@ use kvcore_rpc::convert;
 use kvcore_rpc::message::{self, BackupReply, Mark, Marks, backup::Step};
 use kvcore_state::partition::{Export, Summary};
 use kvcore_types::transaction::AttemptId;
-use kvcore_types::{Error, Kind, NodeId, Result};
+use kvcore_types::{Bug, Error, Kind, NodeId, PartitionId, Result, injected};
 use tokio::time::Instant;
 
 use crate::context::ClusterView;
@@ -54,6 +54,8 @@ pub(super) fn send<'a>(
             Step::Select(since) => return select(host, backups, cut, since).await,
             Step::Inspect(since) => return Ok(inspect(host, since)),
             Step::Archived(until) => forget_changes(host, until).await?,
+            Step::WriteRecord(_) => return write_record(cluster).await,
+            Step::LogStop(stop) => log_stop(host, stop).await?,
             Step::Confirm(_) => return confirm(backups, cut).await,
             Step::Pin(args) => pin(cluster, host, backups, cut, args).await?,
             Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
@@ -117,15 +119,21 @@ async fn resolve(host: &Host, backups: &PinnedViews, cut: u64, commits: Bytes) -
 
 async fn select(host: &Host, backups: &PinnedViews, cut: u64, since: Marks) -> Result<BackupReply> {
     let mut views = backups.with(cut, |views| views.confirmed.clone())?;
+    confirm_changes(host, &since);
+    let sizes = host.sizes.lock().clone();
     let selecting = host.reads.scans.read(move || {
         let mark = |view: &mut Export| {
-            let partition = view.partition().0.into();
+            let own = view.partition();
             let (index, elapsed) = view.position()?;
-            let earlier =
-                since.marks.iter().find(|mark| mark.partition == partition && mark.index <= index);
-            let changed =
-                earlier.and_then(|mark| view.select_changes(mark.index)).map(|keys| keys as u64);
-            Ok(Mark { partition, index, elapsed, changed })
+            let archived = |partition: PartitionId| {
+                let mark =
+                    since.marks.iter().find(|mark| mark.partition == u32::from(partition.0))?;
+                // The index of a parent is of another log.
+                (partition != own || mark.index <= index).then_some(mark.index)
+            };
+            let changed = view.select_changes(archived).map(|keys| keys as u64);
+            let bytes = sizes.get(&own).map_or(0, |measured| measured.bytes);
+            Ok(Mark { partition: own.0.into(), index, elapsed, changed, bytes })
         };
         Ok((views.iter_mut().map(mark).collect::<Result<_>>()?, views))
     });
@@ -134,7 +142,33 @@ async fn select(host: &Host, backups: &PinnedViews, cut: u64, since: Marks) -> R
     Ok(BackupReply { marks, ..BackupReply::default() })
 }
 
+/// Tells the replicas with which record the archive ends. The previous release does not say.
+fn confirm_changes(host: &Host, last: &Marks) {
+    if last.record != 0 {
+        host.replicas().iter().for_each(|replica| replica.confirm_changes(last.record));
+    }
+}
+
+async fn write_record(cluster: &ClusterView) -> Result<BackupReply> {
+    let Some(archive) = &cluster.process.archive else {
+        return Err(Error::new(Kind::Unavailable, "the metadata leader has no archive"));
+    };
+    Ok(BackupReply { stop: archive.request_record().await, ..BackupReply::default() })
+}
+
+async fn log_stop(host: &Host, stop: message::LogStop) -> Result<()> {
+    if injected(Bug::UnloggedStop) {
+        host.signal.raise(stop.number);
+        return Ok(());
+    }
+    let log = async |partition| {
+        host.replica(convert::partition_id(partition)).ok_or_else(lost)?.log_stop(stop.number).await
+    };
+    try_join_all(Vec::from_iter(stop.partitions.iter().copied().map(log))).await.map(drop)
+}
+
 fn inspect(host: &Host, since: Marks) -> BackupReply {
+    confirm_changes(host, &since);
     let unchanged = since.marks.into_iter().filter_map(|mark| {
         let replica = host.replica(convert::partition_id(mark.partition))?;
         Some(Mark { elapsed: replica.elapsed_if_unchanged(mark.index)?, ..mark })
@@ -145,9 +179,10 @@ fn inspect(host: &Host, since: Marks) -> BackupReply {
 async fn forget_changes(host: &Host, until: Marks) -> Result<()> {
     let replica =
         |mark: Mark| Some((host.replica(convert::partition_id(mark.partition))?, mark.index));
+    let record = until.record;
     let replicas = Vec::from_iter(until.marks.into_iter().filter_map(replica));
     let forget = move || {
-        replicas.iter().for_each(|(replica, index)| replica.forget_changes(*index));
+        replicas.iter().for_each(|(replica, index)| replica.forget_changes(record, *index));
         Ok(())
     };
     host.reads.scans.read(forget).await

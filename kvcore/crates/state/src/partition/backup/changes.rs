@@ -4,7 +4,8 @@
 //! their batch is written, so no view has a change that is not listed. A key that is listed without a change does no harm.
 //!
 //! An index names the same state here and in the archive only if both are of the same history, which is not so after the disks
-//! were restored from older copies. A replica that has loaded its state therefore knows no changes until it is told of a record.
+//! were restored from older copies. A replica that has loaded its state therefore knows no changes until it is told of a record,
+//! or until the archive turns out to end with the record that it was told of before it stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +14,10 @@ use bytes::Bytes;
 use hashbrown::HashTable;
 use kvcore_storage::engine::keys::{self, Subject};
 use kvcore_storage::engine::{Family, Operation};
+use kvcore_types::PartitionId;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The memory of a key besides its bytes.
@@ -32,6 +36,29 @@ impl ChangeBudget {
         // Offsets have 32 bits.
         ChangeBudget { used: Arc::default(), limit: limit.min(1 << 30) }
     }
+
+    /// Whether a record should be written now, before changes have to be forgotten.
+    pub fn is_nearly_used(&self) -> bool {
+        self.used.load(Ordering::Relaxed) > self.limit / 4 * 3
+    }
+}
+
+/// The changed keys of a replica that has stopped.
+#[derive(Default, Serialize, Deserialize)]
+pub struct SavedChanges {
+    /// The number of the last record that the replica was told of.
+    record: u64,
+    since: u64,
+    applied: u64,
+    changed: u64,
+    keys: Vec<(u64, Vec<u8>)>,
+}
+
+impl SavedChanges {
+    /// For a replica that has been created at a log index with the state of a record.
+    pub fn none(record: u64, index: u64) -> SavedChanges {
+        SavedChanges { record, since: index, applied: index, changed: index, keys: Vec::new() }
+    }
 }
 
 /// The changed keys of one replica. Clones share them.
@@ -44,14 +71,28 @@ struct State {
     budget: Option<ChangeBudget>,
     charged: usize,
     since: u64,
-    /// Whether the running cluster has written a record since the state was loaded.
-    has_seen_record: bool,
+    basis: Basis,
+    /// When the state was loaded and at which index, until the archive has that state.
+    unrecorded: Option<(Instant, u64)>,
     /// The last entry that was seen, and the last that has changed a key or committed a transaction.
     applied: u64,
     changed: u64,
     /// The keys, one after another.
     bytes: Vec<u8>,
     entries: HashTable<Entry>,
+}
+
+/// What relates the replica's indexes to those in the archive.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Basis {
+    #[default]
+    None,
+    /// Before it stopped, it was told of the record with this number.
+    Saved(u64),
+    /// The running cluster has written this record, or found it to be the last.
+    Record(u64),
+    /// The keys also include those that have changed in this ancestor after an index.
+    Parent(PartitionId, u64),
 }
 
 #[derive(Clone, Copy)]
@@ -81,7 +122,7 @@ impl State {
         if let Some(entry) =
             entries.find_mut(spread(hash), |entry| entry.hash == hash && entry.key(bytes) == key)
         {
-            entry.index = index;
+            entry.index = entry.index.max(index);
             return;
         }
         let start = bytes.len() as u32;
@@ -99,7 +140,14 @@ impl State {
     }
 
     fn knows_changes_after(&self, index: u64) -> bool {
-        self.budget.is_some() && self.has_seen_record && self.since <= index
+        self.budget.is_some() && matches!(self.basis, Basis::Record(_)) && self.since <= index
+    }
+
+    /// The keys that are listed with an index after this one.
+    fn keys_after(&self, index: u64) -> Vec<Bytes> {
+        let bytes = Bytes::copy_from_slice(&self.bytes);
+        let later = self.entries.iter().filter(|entry| entry.index > index);
+        later.map(|entry| bytes.slice(entry.start as usize..entry.end as usize)).collect()
     }
 
     /// Forgets all changes up to an index.
@@ -108,6 +156,9 @@ impl State {
         self.since = index;
         self.applied = index;
         self.changed = index;
+        if matches!(self.basis, Basis::Parent(..)) {
+            self.basis = Basis::None;
+        }
         self.charge();
     }
 }
@@ -131,39 +182,114 @@ impl Changes {
     pub(in crate::partition) fn loaded(&self, index: u64) {
         let mut state = self.0.lock();
         state.restart(index);
-        state.has_seen_record = false;
+        state.basis = Basis::None;
+        state.unrecorded = (index > 0).then(|| (Instant::now(), index));
     }
 
-    /// Records the effects of an entry. Beyond the budget everything is forgotten, so the archive gets a new base.
+    /// Since when the replica has had a state whose earlier changes it does not know, and that the archive may lack.
+    pub(super) fn unrecorded_since(&self) -> Option<Instant> {
+        let state = self.0.lock();
+        state.unrecorded.filter(|_| state.budget.is_some()).map(|(at, _)| at)
+    }
+
+    /// What the next run of the replica needs, which has stopped at index `applied`.
+    pub(super) fn save(&self, applied: u64) -> Option<SavedChanges> {
+        let state = self.0.lock();
+        let (Basis::Record(record) | Basis::Saved(record)) = state.basis else { return None };
+        let keys = state.entries.iter().map(|entry| (entry.index, entry.key(&state.bytes).into()));
+        let State { since, changed, .. } = *state;
+        Some(SavedChanges { record, since, applied, changed, keys: keys.collect() })
+    }
+
+    /// Adds the changes of the run before, unless entries are missing between the two.
+    pub(super) fn restore(&self, saved: SavedChanges) {
+        let mut state = self.0.lock();
+        if state.basis != Basis::None || saved.applied < state.since {
+            return;
+        }
+        saved.keys.iter().for_each(|(index, key)| state.insert(key, *index));
+        if state.changed == state.since {
+            state.changed = 0;
+        }
+        state.changed = state.changed.max(saved.changed);
+        state.since = saved.since;
+        state.basis = Basis::Saved(saved.record);
+        state.charge();
+    }
+
+    /// Records that the archive's last record has this number.
+    pub(super) fn confirm(&self, record: u64) {
+        let mut state = self.0.lock();
+        if state.basis == Basis::Saved(record) {
+            state.basis = Basis::Record(record);
+            state.unrecorded = None;
+        }
+    }
+
+    /// For a child that has been created at `index`: adds those changes of its sealed parent that it `holds`.
+    pub(super) fn inherit(
+        &self,
+        index: u64,
+        (id, parent): (PartitionId, &Changes),
+        holds: impl Fn(&[u8]) -> bool,
+    ) {
+        let (basis, keys) = {
+            let parent = parent.0.lock();
+            let basis = match parent.basis {
+                Basis::Parent(..) => parent.basis,
+                _ if parent.knows_changes_after(parent.since) => Basis::Parent(id, parent.since),
+                _ => return,
+            };
+            (basis, parent.keys_after(0))
+        };
+        let mut state = self.0.lock();
+        if state.basis == Basis::None && state.since == index {
+            keys.iter().filter(|key| holds(key)).for_each(|key| state.insert(key, index));
+            state.basis = basis;
+            state.unrecorded = None;
+            state.charge();
+        }
+    }
+
+    /// Records the effects of an entry, and returns whether it may have changed what the archive holds. Beyond the budget
+    /// everything is forgotten, so the partition gets a new base.
     pub(in crate::partition) fn record<'a>(
         &self,
         index: u64,
         effects: impl Iterator<Item = Operation<'a>>,
-    ) {
+    ) -> bool {
         let mut state = self.0.lock();
         state.applied = index;
         if state.budget.is_none() {
-            return;
+            return true;
         }
+        let mut has_changed = false;
         for effect in effects {
             let (family, stored) = match effect {
                 Operation::Put { family, key, .. } | Operation::Delete { family, key } => {
                     (family, key)
                 }
-                Operation::DeleteRange { family: Family::Data, .. } => return state.restart(index),
+                Operation::DeleteRange { family: Family::Data, .. } => {
+                    state.restart(index);
+                    return true;
+                }
                 Operation::DeleteRange { .. } => continue,
             };
             if let Some(key) = keys::value_or_expiry_of(family, stored) {
                 state.insert(key, index);
-                state.changed = index;
+                has_changed = true;
             } else if keys::subject(family, stored) == Some(Subject::Decision) {
                 // Its writes may all be staged in other partitions.
-                state.changed = index;
+                has_changed = true;
             }
         }
-        if state.changed == index && state.charge() {
-            state.restart(index);
+        if has_changed {
+            state.changed = state.changed.max(index);
+            if state.charge() {
+                state.restart(index);
+            }
         }
+        has_changed
     }
 
     /// Whether it is known that nothing has changed after an index.
@@ -174,30 +300,25 @@ impl Changes {
 
     /// The keys that may have changed after an index, in no order; `None` if they are unknown.
     pub(super) fn after(&self, index: u64) -> Option<Vec<Bytes>> {
-        let (bytes, entries) = {
-            let state = self.0.lock();
-            if !state.knows_changes_after(index) {
-                return None;
-            }
-            let entries = state
-                .entries
-                .iter()
-                .filter(|entry| entry.index > index)
-                .map(|entry| (entry.start, entry.end));
-            (Bytes::copy_from_slice(&state.bytes), Vec::from_iter(entries))
-        };
-        Some(
-            entries
-                .into_iter()
-                .map(|(start, end)| bytes.slice(start as usize..end as usize))
-                .collect(),
-        )
+        let state = self.0.lock();
+        state.knows_changes_after(index).then(|| state.keys_after(index))
     }
 
-    /// Forgets the changes up to an index, which the archive has.
-    pub(in crate::partition) fn archived(&self, index: u64) {
+    /// The same for a child that the archive does not have yet. `archived` gives the archive's index of a partition.
+    pub(super) fn after_parent(
+        &self,
+        archived: impl FnOnce(PartitionId) -> Option<u64>,
+    ) -> Option<Vec<Bytes>> {
+        let state = self.0.lock();
+        let Basis::Parent(parent, since) = state.basis else { return None };
+        (archived(parent)? >= since).then(|| state.keys_after(0))
+    }
+
+    /// Forgets the changes up to an index, which the record with this number has.
+    pub(in crate::partition) fn archived(&self, record: u64, index: u64) {
         let mut state = self.0.lock();
-        state.has_seen_record = true;
+        state.basis = Basis::Record(record);
+        state.unrecorded.take_if(|(_, loaded)| *loaded <= index);
         if index <= state.since {
             return;
         }

@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvcore_archive::backup::{Record, decompress};
+use kvcore_archive::backup::{Header, Record, decompress};
 use kvcore_archive::fixtures::{claim, header, read};
-use kvcore_archive::{Archive, Epoch, Position};
+use kvcore_archive::{Archive, Epoch, NextRecord, Position};
 use kvcore_raft::Apply;
 use kvcore_storage::engine::{Batch, Engine, MemoryEngine};
 use kvcore_types::coordination::{Coordination, RestoreStep};
@@ -32,7 +32,7 @@ impl Fixture {
     fn on(engine: Arc<dyn Engine>, budget: &ChangeBudget) -> Fixture {
         let partition = fixtures::open(&engine);
         partition.changes.enable(budget.clone());
-        partition.changes.archived(0);
+        partition.changes.archived(1, 0);
         Fixture { engine, partition, index: 0, micros: 0, staged: BTreeMap::new() }
     }
 
@@ -133,14 +133,18 @@ async fn a_base_with_its_increments_equals_a_full_backup_at_the_same_cut() {
             // The partition goes on while the cut is exported.
             (0..random.random_range(0..4)).for_each(|_| fixture.random_step(&mut random));
             let (full, _) = cut.block(&[]).unwrap();
-            let mut upload = epoch.upload(archived.is_none());
+            let mut upload = epoch.upload();
             let changed = archived.replace(position.index).map(|since| {
-                cut.select_changes(since).unwrap();
+                cut.select_changes(|_| Some(since)).unwrap();
                 cut.changed_block(&[]).unwrap().0
             });
             upload.add(HERE.0, changed.as_ref().unwrap_or(&full)).await.unwrap();
-            upload.commit(header(1, 0), [(HERE.0, position)].into(), 0, false).await.unwrap();
-            fixture.partition.changes.archived(position.index);
+            let header = Header { with_locks: seed % 2 == 0, ..header(1, 0) };
+            let mut next = NextRecord::new(header, [(HERE.0, position)].into(), 0);
+            let run = Some(upload.finish(&next.header, &next.positions).await.unwrap());
+            *(if changed.is_some() { &mut next.increment } else { &mut next.base }) = run;
+            epoch.commit(next).await.unwrap();
+            fixture.partition.changes.archived(1, position.index);
 
             let encoded = if full.totals.keys == 0 {
                 Vec::new()
@@ -182,7 +186,7 @@ fn an_increment_has_exactly_the_changed_keys_however_dense_they_are() {
         let mut cut = fixture.cut();
         let mut next = Some(Bytes::new());
         let mut found = Vec::new();
-        assert_eq!(cut.select_changes(since), Some(expected.len()));
+        assert_eq!(cut.select_changes(|_| Some(since)), Some(expected.len()));
         while let Some(start) = next {
             let (block, rest) = cut.changed_block(&start).unwrap();
             let encoded = decompress(&block.compressed).unwrap();
@@ -208,14 +212,72 @@ fn changes_are_known_only_from_the_index_at_which_tracking_began() {
     fixture.run(fixtures::delete("absent"));
     assert_eq!((changes.after(0).unwrap().len(), changes.after(2).unwrap()), (2, vec!["a".into()]));
     assert!(changes.is_unchanged(3) && !changes.is_unchanged(2));
-    changes.archived(2);
+    changes.archived(1, 2);
     assert_eq!((changes.after(1), changes.after(2).unwrap().len()), (None, 1));
     changes.loaded(9);
     // The archive's index may be of another history.
     assert!(changes.after(12).is_none() && !changes.is_unchanged(12));
-    changes.archived(8);
+    changes.archived(1, 8);
     assert!(changes.after(8).is_none() && !changes.is_unchanged(8) && changes.is_unchanged(9));
     assert!(Changes::default().after(0).is_none() && !Changes::default().is_unchanged(0));
+}
+
+#[test]
+fn saved_changes_count_only_without_a_gap_and_for_the_same_record() {
+    let budget = ChangeBudget::new(1 << 20);
+    let mut fixture = Fixture::new(&budget);
+    for key in ["a", "b"] {
+        fixture.run(fixtures::put(key, "v"));
+    }
+    fixture.partition.changes.archived(7, 1);
+    for (loaded, record, is_known) in [(3, 7, true), (0, 7, true), (4, 7, false), (3, 8, false)] {
+        let next_run = Changes::default();
+        next_run.loaded(loaded);
+        next_run.enable(budget.clone());
+        next_run.restore(fixture.partition.changes.save(3).unwrap());
+        assert_eq!(next_run.after(1), None);
+        next_run.confirm(record);
+        assert_eq!(next_run.after(1), is_known.then(|| vec!["b".into()]));
+        assert_eq!(next_run.unrecorded_since().is_none(), is_known);
+        assert!(!next_run.is_unchanged(1) && next_run.is_unchanged(2) == is_known);
+    }
+}
+
+#[test]
+fn a_child_knows_its_share_of_the_changes_of_its_parent() {
+    let budget = ChangeBudget::new(1 << 20);
+    let mut parent = Fixture::new(&budget);
+    for key in ["archived", "lower", "upper"] {
+        parent.run(fixtures::put(key, "v"));
+    }
+    parent.partition.changes.archived(7, 1);
+    let child = Changes::default();
+    child.loaded(1);
+    child.enable(budget);
+    child.inherit(1, (HERE, &parent.partition.changes), |key| key != b"upper");
+    let after = |index| child.after_parent(|partition| (partition == HERE).then_some(index));
+    assert_eq!([after(0), after(1)], [None, Some(vec!["lower".into()])]);
+    let grandchild = Changes::default();
+    grandchild.loaded(1);
+    grandchild.inherit(1, (PartitionId(9), &child), |_| true);
+    assert_eq!(grandchild.after_parent(|partition| (partition == HERE).then_some(1)), after(1));
+    child.archived(8, 2);
+    assert_eq!([after(1), child.after(2)], [None, Some(Vec::new())]);
+}
+
+#[test]
+fn a_stop_reaches_the_node_also_from_a_loaded_state() {
+    let budget = ChangeBudget::new(1 << 20);
+    let mut fixture = Fixture::new(&budget);
+    let signal = fixture.partition.signal.clone();
+    let before = signal.changes();
+    for number in [3, 2] {
+        fixture.run(Mutation::Coordinate(Coordination::Stop(number)));
+    }
+    assert_eq!((signal.number(), signal.changes()), (3, before));
+    fixture.run(fixtures::put("key", "v"));
+    assert_eq!(signal.changes(), before + 1);
+    assert_eq!(Fixture::on(fixture.engine, &budget).partition.signal.number(), 3);
 }
 
 #[test]

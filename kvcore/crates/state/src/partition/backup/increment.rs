@@ -4,9 +4,10 @@ use bytes::Bytes;
 use kvcore_archive::backup::{BLOCK_BYTES, Block, Record, Totals};
 use kvcore_raft::offline;
 use kvcore_storage::engine::{Family, Page, PageLimits, has_keys, keys};
-use kvcore_types::{Error, Result};
+use kvcore_types::{Error, Layout, PartitionId, Result};
+use tokio::time::Instant;
 
-use super::changes::ChangeBudget;
+use super::changes::{ChangeBudget, SavedChanges};
 use super::export::Export;
 use crate::partition::expiry::record as expiry;
 use crate::partition::records::{self, split_stored};
@@ -24,6 +25,40 @@ impl Replica {
         self.changes.enable(budget);
     }
 
+    /// The changed keys of this replica, which must have stopped.
+    pub fn save_changes(&self) -> Option<SavedChanges> {
+        // After an unfinished install of a snapshot, the index is that of changes which it has not seen.
+        let saved = self.group().read_state(|| {
+            let applied = offline::applied(self.engine.view()?.as_ref(), self.group_id())?;
+            Ok(applied.and_then(|at| self.changes.save(at.index)))
+        });
+        saved.ok().flatten()
+    }
+
+    /// Takes over the changed keys of its last run.
+    pub fn restore_changes(&self, saved: SavedChanges) {
+        self.changes.restore(saved);
+    }
+
+    /// Takes over the changed keys of its parent, if it has just been built from that.
+    pub fn inherit_changes(&self, parent: &Replica, layout: &Layout) {
+        if parent.is_sealed() {
+            let holds = |key: &[u8]| layout.holds(self.partition(), key);
+            let parent = (parent.partition(), &parent.changes);
+            self.changes.inherit(offline::INITIAL.index, parent, holds);
+        }
+    }
+
+    /// Records that the archive's last record has this number.
+    pub fn confirm_changes(&self, record: u64) {
+        self.changes.confirm(record);
+    }
+
+    /// Since when the replica has waited for a record. Until there is one, it would cause a base if it became the leader.
+    pub fn awaits_record_since(&self) -> Option<Instant> {
+        self.changes.unrecorded_since().filter(|_| !self.is_sealed())
+    }
+
     /// The partition's elapsed time, if it is known that nothing has changed here after a log index.
     pub fn elapsed_if_unchanged(&self, index: u64) -> Option<u64> {
         if self.has_unlogged_downtime() {
@@ -33,9 +68,9 @@ impl Replica {
         self.changes.is_unchanged(index).then_some(elapsed)
     }
 
-    /// Forgets the changes up to a log index, which the archive has.
-    pub fn forget_changes(&self, index: u64) {
-        self.changes.archived(index);
+    /// Forgets the changes up to a log index, which the record with this number has.
+    pub fn forget_changes(&self, record: u64, index: u64) {
+        self.changes.archived(record, index);
     }
 }
 
@@ -45,9 +80,16 @@ impl Export {
         Ok((offline::applied(self.view.as_ref(), self.group())?.map_or(0, |at| at.index), self.now))
     }
 
-    /// Selects the keys that have changed after a log index, and returns their count; `None` if they are unknown.
-    pub fn select_changes(&mut self, index: u64) -> Option<usize> {
-        let mut keys = self.tracked.after(index)?;
+    /// Selects the keys that the archive lacks, and returns their count; `None` if they are unknown. `archived` gives the log
+    /// index up to which the archive has a partition.
+    pub fn select_changes(
+        &mut self,
+        archived: impl Fn(PartitionId) -> Option<u64>,
+    ) -> Option<usize> {
+        let mut keys = match archived(self.partition()) {
+            Some(index) => self.tracked.after(index)?,
+            None => self.tracked.after_parent(archived)?,
+        };
         keys.extend(self.overlaid.iter().cloned());
         keys.sort_unstable();
         keys.dedup();

@@ -3,6 +3,7 @@
 //! - `pin` takes a view while proposals are paused, and later confirms that nothing has been committed since.
 //! - `export` reads the keys of a view as the blocks of a backup.
 //! - `changes` tracks the keys that the archive lacks, and `increment` reads them.
+//! - `stop` makes replies wait for the archive.
 //! - `apply` stores the keys of a backup, deterministically.
 
 mod apply;
@@ -10,12 +11,14 @@ mod changes;
 mod export;
 mod increment;
 mod pin;
+mod stop;
 
 pub use apply::Importer;
 pub(super) use apply::Restore;
-pub use changes::ChangeBudget;
 pub(super) use changes::Changes;
+pub use changes::{ChangeBudget, SavedChanges};
 pub use export::Export;
 pub use export::Summary;
 pub use export::commits;
 pub use pin::Pinned;
+pub use stop::StopSignal;

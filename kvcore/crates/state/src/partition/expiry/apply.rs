@@ -200,6 +200,7 @@ impl Partition {
                 let jobs = self.claim(queue, ttl, max_attempts, count.into(), batch)?;
                 Ok(if jobs.is_empty() { Outcome::Contended } else { Outcome::ClaimedMany(jobs) })
             }
+            Coordination::Stop(number) => self.raise_stop(number, batch),
             Coordination::Seal(split) => self.decide_split(split, true, batch),
             Coordination::CancelSplit(split) => self.decide_split(split, false, batch),
         }

@@ -217,7 +217,7 @@ impl Replica {
         self.propose_eviction(victims, count).await
     }
 
-    /// Selects the keys that exceed `target`. It measures anew, because keys may have been written or deleted since the
+    /// Selects the keys that exceed `target`. It measures again, because keys may have been written or deleted since the
     /// caller's measurement.
     async fn oldest_writes(
         &self,

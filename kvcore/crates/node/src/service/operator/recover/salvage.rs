@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kvcore_archive::backup::{Block, Header};
-use kvcore_archive::{Archive, Epoch, Head, Point, Positions, Upload};
+use kvcore_archive::{Archive, Epoch, Head, NextRecord, Point, Positions, Upload};
 use kvcore_rpc::convert;
 use kvcore_state::partition::commits;
 use kvcore_types::transaction::AttemptId;
@@ -109,9 +109,16 @@ impl<'a> Salvage<'a> {
 
     /// Appends a base.
     async fn write(&self, epoch: &Epoch, header: Header) -> Result<()> {
-        let mut upload = epoch.upload(true);
-        match self.copy(&mut upload, &header).await {
-            Ok(positions) => upload.commit(header, positions, now_ms(self.core), false).await,
+        let mut upload = epoch.upload();
+        let uploaded = async {
+            let positions = self.copy(&mut upload, &header).await?;
+            Ok((upload.finish(&header, &positions).await?, positions))
+        };
+        match uploaded.await {
+            Ok((base, positions)) => {
+                let next = NextRecord::new(header, positions, now_ms(self.core));
+                epoch.commit(NextRecord { base: Some(base), ..next }).await
+            }
             Err(error) => {
                 upload.abandon().await;
                 Err(error)
@@ -119,7 +126,7 @@ impl<'a> Salvage<'a> {
         }
     }
 
-    async fn copy(&self, upload: &mut Upload<'_>, header: &Header) -> Result<Positions> {
+    async fn copy(&self, upload: &mut Upload, header: &Header) -> Result<Positions> {
         let mut positions = Positions::new();
         for (partition, (node, _)) in &self.chosen {
             let mut next = Some(Bytes::new());
