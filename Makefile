@@ -308,7 +308,7 @@ BUGS := SkippedSync ForgottenVote EndlessLease StaleConfirmation LostSessions Ha
 	IgnoredZones NoLeaderBackoff
 LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease UnrevokedScaleIn VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
 	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches
-ARCHIVE_BUGS := UnarchivedWrite UnleasedRead UnarchivedLocks
+ARCHIVE_BUGS := UnarchivedWrite UnleasedRead UnarchivedLocks UnloggedStop PrematureFinalRecord UnclosedEpoch UncancelledStop
 test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 8
 	$(SIM) --seeds 8 --mixed-timeouts

@@ -177,7 +177,7 @@ impl Summary {
         if !self.failed.is_empty() {
             return Err(format!("failed: {:?}", self.failed));
         }
-        // With an archive, a stop leaves a single replica.
+        // The scenario with an archive compares no replicas.
         if !options.archive && (self.compared == 0 || self.identified == 0) {
             return Err("no two replicas had the same applied index: nothing was compared".into());
         }

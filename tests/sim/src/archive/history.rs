@@ -128,7 +128,10 @@ impl History {
         missing: &[Write],
         claimed: Duration,
     ) -> Result<(), String> {
-        if let Some(write) = missing.iter().find(|write| !self.has_ended(write.id.process)) {
+        // An instance may have been a member of the old cluster before.
+        let is_successors =
+            |write: &&Write| !self.has_ended(write.id.process) && write.invoked > claimed;
+        if let Some(write) = missing.iter().find(is_successors) {
             return Err(format!("the successor has lost its own {write:?}"));
         }
         let Some(first) = missing.iter().min_by_key(|write| write.acknowledged) else {

@@ -36,6 +36,8 @@ const GENERATIONS: usize = 3;
 const OPERATOR_DELAY: Duration = Duration::from_secs(15);
 /// Long enough for the successors to recover and write meanwhile.
 const LONG_LINGER: Duration = Duration::from_secs(20);
+/// How long successors have to join a running cluster.
+const JOIN_TIME: Duration = Duration::from_secs(10);
 /// The time for calls that were in flight at a drain to end.
 const LAST_CALLS: Duration = Duration::from_secs(3);
 
@@ -43,10 +45,11 @@ type Outcome<T = ()> = Result<T, String>;
 type Event = (&'static str, fn(&mut Service) -> Outcome<Ending>);
 
 /// With their weights.
-const EVENTS: [(Event, u32); 7] = [
+const EVENTS: [(Event, u32); 8] = [
     (("stop and replacement", replace), 2),
     (("stop and start on the same disks", restart), 3),
     (("successors that list the old instances", overlap_listed), 2),
+    (("successors that join first, over slow links", blue_green), 4),
     (("successors that do not list them", overlap_unlisted), 6),
     (("successors beside drained instances without the store", overlap_unaware), 2),
     (("loss of all disks", lose_disks), 2),
@@ -62,12 +65,14 @@ const LOSSY_RETURN: &str = "(return that lost writes)";
 const LATE_WRITE: &str = "(write after the last drain)";
 const LATE_READ: &str = "(old instance reading beside a successor)";
 const KEPT_LOCK: &str = "(lock held at a return from a final record)";
+const STRANDED: &str = "(return of successors that had joined the stopped cluster)";
 const LAG: &str = "(loss checked against a reported lag)";
 
 /// The names of everything that a long run must have counted.
 pub fn names() -> Vec<String> {
     let events = EVENTS.iter().map(|((name, _), _)| *name);
-    let faults = [service::KILL, service::PAUSE, service::CUT, DEAD_ADDRESS, SOME_DISKS];
+    let faults =
+        [service::KILL, service::KILL_ALL, service::PAUSE, service::CUT, DEAD_ADDRESS, SOME_DISKS];
     let outcomes = [
         CLEAN_STOP,
         UNCLEAN_STOP,
@@ -76,6 +81,7 @@ pub fn names() -> Vec<String> {
         LATE_WRITE,
         LATE_READ,
         KEPT_LOCK,
+        STRANDED,
         LAG,
     ];
     events.chain(faults).chain(outcomes).map(String::from).chain(store::names()).collect()
@@ -125,7 +131,7 @@ fn run_generations(service: &mut Service) -> Outcome {
 
 fn run_event(service: &mut Service, event: fn(&mut Service) -> Outcome<Ending>) -> Outcome {
     service.old.clear();
-    service.store.state().claims.clear();
+    service.store.state().begin_event();
     service.begin_faults();
     let work = service.draw(0.5..5.0);
     service.run_for(work);
@@ -206,6 +212,7 @@ fn count_coverage(service: &mut Service, claim: Claim) {
     let has_lag = history.archived.iter().any(|report| report.reported < claim.at);
     drop(history);
 
+    let is_stranded = served.is_some_and(|served| served < claim.at);
     let is_final = claim.follows_final_record;
     let is_clean = service.old.iter().all(Instance::is_saved);
     for (name, has_happened) in [
@@ -213,6 +220,7 @@ fn count_coverage(service: &mut Service, claim: Claim) {
         (LATE_WRITE, is_clean && last_drain.is_some() && last_write > last_drain),
         (LATE_READ, is_final && last_read > served),
         (KEPT_LOCK, is_final && is_held),
+        (STRANDED, is_final && is_stranded),
         (LAG, !is_final && has_lag),
     ] {
         if has_happened {
@@ -281,6 +289,31 @@ fn restart(service: &mut Service) -> Outcome<Ending> {
 fn overlap_listed(service: &mut Service) -> Outcome<Ending> {
     let old = hosts(&service.current);
     overlap(service, &old)
+}
+
+/// The old instances stop when their successors serve. The slow links stand for data that takes long to copy.
+fn blue_green(service: &mut Service) -> Outcome<Ending> {
+    let old = hosts(&service.current);
+    let successors = service.unused_hosts();
+    service.start(&successors, &old);
+    service.serves_within(JOIN_TIME);
+    let delay = service.draw(0.02..0.4);
+    let set_links = |link: Link| {
+        for (one, other) in
+            old.iter().flat_map(|one| successors.iter().map(move |other| (one, other)))
+        {
+            machine::link(*one, *other, link.clone());
+            machine::link(*other, *one, link.clone());
+        }
+    };
+    set_links(Link { delay: delay..delay + delay / 10, lost: 0 });
+    service.is_disturbed = true;
+    let joined = service.current.split_off(old.len());
+    service.stop();
+    service.current = joined;
+    let ending = ending_with(service, &old);
+    set_links(Link::default());
+    ending
 }
 
 fn overlap_unlisted(service: &mut Service) -> Outcome<Ending> {

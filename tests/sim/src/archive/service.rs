@@ -26,10 +26,11 @@ const TICK: Duration = Duration::from_millis(50);
 const MIB: u64 = 1 << 20;
 
 pub const KILL: &str = "kill during a stop";
-pub const PAUSE: &str = "pause of the last member";
-pub const CUT: &str = "last member cut off from the store";
+pub const KILL_ALL: &str = "kill of all stopping instances after a final record";
+pub const PAUSE: &str = "pause of the final record's writer";
+pub const CUT: &str = "the final record's writer cut off from the store";
 
-/// A fault of the member that sends a final record.
+/// A fault just after a member has sent a final record.
 enum Interruption {
     None,
     AwaitsRecord,
@@ -152,7 +153,7 @@ impl Service {
             instance.stop(Stop { begins, manner, deadline });
             self.old.push(instance);
         }
-        if self.chooses_fault(0.35) {
+        if self.chooses_fault(0.5) {
             self.store.state().final_sender = None;
             self.interruption = Interruption::AwaitsRecord;
         }
@@ -200,7 +201,7 @@ impl Service {
             for instance in self.current.iter_mut().chain(&mut self.old) {
                 instance.supervise(self.seed, &self.history);
             }
-            self.interrupt_last_member();
+            self.interrupt_stop();
             thread::sleep(TICK);
         }
         true
@@ -218,13 +219,19 @@ impl Service {
         })
     }
 
-    fn interrupt_last_member(&mut self) {
+    fn interrupt_stop(&mut self) {
         let now = machine::elapsed();
         match self.interruption {
             Interruption::AwaitsRecord => {
                 let Some(host) = self.store.state().final_sender else { return };
                 let at = now + self.draw_up_to(&[0.01, 0.5, 4.0]);
                 self.interruption = Interruption::Due { host, at };
+            }
+            Interruption::Due { at, .. } if at <= now && self.random.random_bool(0.4) => {
+                self.count(KILL_ALL);
+                tracing::info!("{KILL_ALL}");
+                self.old.iter_mut().for_each(Instance::kill);
+                self.interruption = Interruption::None;
             }
             Interruption::Due { host, at } if at <= now => {
                 if self.random.random() {
@@ -280,6 +287,8 @@ fn draw_settings(size: usize, random: &mut SmallRng) -> NodeConfig {
     options.cluster_name = Some(NAME.into());
     options.bootstrap_expect = Some(size.min(3) as u16);
     options.local_reads = random.random();
+    // With the short one, slow links leave no time to move the replicas.
+    options.drain_timeout = *[None, Some(Duration::from_secs(6))].choose(random).unwrap();
     options.archive.location = Some(store::location().into());
     options.archive.interval = Duration::from_millis(*[500, 2000, 10_000].choose(random).unwrap());
     // With the short one, objects are deleted during the run.

@@ -56,12 +56,14 @@ const FAULTS: [Fault; 9] = [
     Fault::Status429,
 ];
 const OUTAGE: &str = "request in an outage";
+const CANCELLED_STOP: &str = "(record that cancels a stop)";
+const NEW_WRITER: &str = "(final records from two leaders)";
 const WRITE_LIMIT: &str = "second write to an object in a second";
 
 /// What the store counts.
 pub fn names() -> Vec<String> {
     let faults = FAULTS.iter().map(|fault| format!("{fault:?}"));
-    faults.chain([OUTAGE, WRITE_LIMIT].map(String::from)).collect()
+    faults.chain([OUTAGE, WRITE_LIMIT, CANCELLED_STOP, NEW_WRITER].map(String::from)).collect()
 }
 
 /// The value of the setting `archive`.
@@ -99,6 +101,8 @@ pub struct State {
     pub claims: Vec<Claim>,
     /// The host that last sent a final record, whatever has become of the request.
     pub final_sender: Option<HostId>,
+    /// The number of the stop in the last record of this event, and the writer of that record.
+    last_record: Option<(u64, HostId)>,
     pub counts: BTreeMap<String, u64>,
 }
 
@@ -114,6 +118,7 @@ impl Store {
             outage: Range::default(),
             claims: Vec::new(),
             final_sender: None,
+            last_record: None,
             counts: BTreeMap::new(),
         })));
         let server = store.clone();
@@ -145,6 +150,9 @@ impl Store {
             let fault = self.state().draw_fault();
             let response = self.respond(&request, fault, &mut connection);
             let status = response.as_ref().map(|response| response.status);
+            if status == Some(200) {
+                self.state().note_record(&request, sender);
+            }
             let prefix = request.query.get("prefix");
             tracing::debug!(sender, request.method, request.path, prefix, ?fault, status);
             if response.is_none_or(|response| connection.send(&request, &response).is_err()) {
@@ -192,6 +200,26 @@ impl Store {
 }
 
 impl State {
+    pub fn begin_event(&mut self) {
+        self.claims.clear();
+        self.last_record = None;
+    }
+
+    fn note_record(&mut self, request: &Request, writer: HostId) {
+        let Some(stop) = field(request, "/cut/point/stop").and_then(|stop| stop.as_u64()) else {
+            return;
+        };
+        match self.last_record.replace((stop, writer)) {
+            Some((earlier, _)) if earlier % 2 == 1 && stop == earlier + 1 => {
+                self.count(CANCELLED_STOP)
+            }
+            Some((earlier, other)) if earlier % 2 == 1 && stop == earlier && other != writer => {
+                self.count(NEW_WRITER)
+            }
+            _ => {}
+        }
+    }
+
     fn draw_fault(&mut self) -> Option<Fault> {
         if self.outage.contains(&machine::elapsed()) {
             self.count(OUTAGE);
@@ -224,9 +252,13 @@ impl State {
     }
 }
 
-/// Whether the body is an object of the archive with a final state at that place in its JSON (`docs/format.md`).
+/// Whether the body is an object of the archive with a final state at that place in its JSON.
 fn is_final(request: &Request, pointer: &str) -> bool {
-    let json = str::from_utf8(&request.body).ok().and_then(|text| text.split_once('\n'));
-    let object = json.and_then(|(_, json)| serde_json::from_str::<Value>(json).ok());
-    object.is_some_and(|object| object.pointer(pointer).is_some_and(|at| at["is_final"] == true))
+    field(request, pointer).is_some_and(|point| point["is_final"] == true)
+}
+
+/// A value in the JSON of the request's object (`docs/format.md`).
+fn field(request: &Request, pointer: &str) -> Option<Value> {
+    let (_, json) = str::from_utf8(&request.body).ok()?.split_once('\n')?;
+    serde_json::from_str::<Value>(json).ok()?.pointer(pointer).cloned()
 }
