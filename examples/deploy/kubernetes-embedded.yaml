@@ -49,9 +49,8 @@ metadata:
   name: shop
 spec:
   replicas: 3
-  # If a pod is killed before it has drained, its replicas are rebuilt before the next pod stops. This must exceed
-  # the grace period (60 s), the time to notice the loss (5 s) and the time to copy the data (32 s for 500 MiB).
-  minReadySeconds: 100
+  # The time for an old pod to begin its drain. From then on, the next pod's readiness probe paces the rollout.
+  minReadySeconds: 2
   strategy:
     type: RollingUpdate
     # An old pod stops only when a new one can take its data.

@@ -284,8 +284,8 @@ def test_the_deployment_is_consistent(examples, embedded):
     drain, grace = int(settings["drain_timeout"].removesuffix("s")), pod["terminationGracePeriodSeconds"]
     assert drain + 5 <= graceful
     assert max(pause, drain) + graceful + 5 <= grace
-    # The repair begins 5 s after a kill. It copies at 16 MiB/s what a drain is assumed to copy at 20 MiB/s.
-    assert grace + 5 + drain * 20 / 16 < deployment["minReadySeconds"]
+    # A new pod waits for an old one that does not drain for at most two drain timeouts and 15 s. A kill takes 5 s to notice.
+    assert grace + 5 <= 2 * drain + 15
 
 
 def test_only_the_job_creates_the_deployments_archive(embedded, job):

@@ -10,8 +10,7 @@ DATA = "/var/lib/distkv/data"
 
 
 def shorten(deployment: Resource) -> None:
-    """Makes the only changes to the example: a quicker rollout, fewer workers, and the routes for orders."""
-    deployment["minReadySeconds"] = 2
+    """Makes the only changes to the example: fewer workers, and the routes for orders."""
     [container] = deployment["template"]["spec"]["containers"]
     command = container["command"]
     command[command.index("--workers=4")] = "--workers=2"
