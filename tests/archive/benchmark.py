@@ -90,6 +90,29 @@ def increments() -> None:
             print(f"{keys.stop} keys: {1000 * cpu / 20:.0f} ms of CPU and {uploaded / 20 / 1024:.0f} KiB per increment")
 
 
+def one_key() -> None:
+    """Archives 10,000 increments of one key beside 100,000 others, in a directory so that this takes minutes and not a day."""
+    with tempfile.TemporaryDirectory() as root:
+        archive = Path(root) / "archive"
+        with Service(Path(root), size=1, archive=str(archive), serve=True) as service:
+            service.create_archive()
+            service.start(archive_interval=0.1)
+            with service.connect() as db:
+                fill(db, range(KEYS), 100)
+                for _ in range(10):
+                    db.increment("visits")
+                    service.wait_until_archived()
+                before = {part.name for part in (archive / "parts").iterdir()}
+                first = len(os.listdir(archive / "records"))
+                # After a drain, each write waits for a record of its own.
+                service.succeed("drain", service.dir(0))
+                for _ in range(10_000):
+                    db.increment("visits")
+            records = len(os.listdir(archive / "records")) - first
+            sizes = [part.stat().st_size for part in (archive / "parts").iterdir() if part.name not in before]
+            print(f"{records} records of one key: {sum(sizes)} bytes of keys, the largest part {max(sizes)} (target: no base)")
+
+
 def recovery() -> None:
     """Stops a node with 1 GiB of random values, and starts three empty ones."""
     with tempfile.TemporaryDirectory() as root, Service(Path(root), serve=True) as service:
@@ -135,6 +158,6 @@ def requests() -> None:
 
 
 if __name__ == "__main__":
-    steps = {step.__name__: step for step in (writes, increments, recovery, requests)}
+    steps = {step.__name__: step for step in (writes, increments, one_key, recovery, requests)}
     for name in sys.argv[1:] or steps:
         steps[name]()
