@@ -91,7 +91,7 @@ def increments() -> None:
 
 
 def one_key() -> None:
-    """Archives 10,000 increments of one key beside 100,000 others, in a directory so that this takes minutes and not a day."""
+    """Archives 10,000 increments of one key beside 100,000 others, in a directory and without waiting for intervals."""
     with tempfile.TemporaryDirectory() as root:
         archive = Path(root) / "archive"
         with Service(Path(root), size=1, archive=str(archive), serve=True) as service:
@@ -110,7 +110,7 @@ def one_key() -> None:
                     db.increment("visits")
             records = len(os.listdir(archive / "records")) - first
             sizes = [part.stat().st_size for part in (archive / "parts").iterdir() if part.name not in before]
-            print(f"{records} records of one key: {sum(sizes)} bytes of keys, the largest part {max(sizes)} (target: no base)")
+            print(f"{records} records of one key: parts of {sum(sizes)} bytes, at most {max(sizes)} (target: no base)")
 
 
 def recovery() -> None:

@@ -111,7 +111,7 @@ class Deployment:
         """Whether `health` passes, and no partition is about to split."""
         with self.connect() as db:
             scaling = db.scaling()
-            return db.health() and not scaling.splits
+            return bool(db.health()) and not scaling.splits
 
     def check(self) -> None:
         """Exits unless the service has all acknowledged writes."""
@@ -135,7 +135,8 @@ class Deployment:
         share = (self.service.proxy.uploaded - uploaded) / (self.bulk_keys * VALUE_BYTES)
         print(
             f"{name}: {seconds:.0f} s, uploaded {share:.2%} of the store, lag up to {self.longest_lag:.1f} s,"
-            f" longest pause of writes {self.longest_stall:.1f} s, peak memory {self.peak_mib / MEMORY_LIMIT_MIB:.2f} times the limit",
+            f" longest pause of writes {self.longest_stall:.1f} s,"
+            f" peak memory {self.peak_mib / MEMORY_LIMIT_MIB:.2f} times the limit",
             flush=True,
         )
 
@@ -155,7 +156,7 @@ def roll(deployment: Deployment) -> list[float]:
 
 def run(mib: int) -> None:
     """Runs all phases."""
-    print(f"{mib} MiB. Targets: a stop under 10 s, a lag under 30 s, 1.5 times the memory limit, 5% in a rolling update")
+    print(f"{mib} MiB. Targets: a stop under 10 s, a lag under 30 s, 1.5 times the memory limit, 5% for a rollout")
     with (
         tempfile.TemporaryDirectory() as root,
         Service(Path(root), size=12, serve=True) as service,

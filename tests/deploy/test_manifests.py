@@ -284,7 +284,8 @@ def test_the_deployment_is_consistent(examples, embedded):
     drain, grace = int(settings["drain_timeout"].removesuffix("s")), pod["terminationGracePeriodSeconds"]
     assert drain + 5 <= graceful
     assert max(pause, drain) + graceful + 5 <= grace
-    # A new pod waits for an old one that does not drain for at most two drain timeouts and 15 s. A kill takes 5 s to notice.
+    # A new pod waits for an old one that does not drain for at most two drain timeouts and 15 s.
+    # A kill takes 5 s to notice.
     assert grace + 5 <= 2 * drain + 15
 
 
