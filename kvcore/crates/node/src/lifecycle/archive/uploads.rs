@@ -54,7 +54,11 @@ pub(super) async fn for_record(
             source.upload(epoch.upload()).await.map(Some)
         }
     };
-    Ok((upload(Keys::All, cut.unknown()).await?, upload(Keys::Changed, cut.changed()).await?))
+    let partitions = cut.unknown();
+    if !partitions.is_empty() {
+        tracing::info!(?partitions, "the archive's next record needs a base");
+    }
+    Ok((upload(Keys::All, partitions).await?, upload(Keys::Changed, cut.changed()).await?))
 }
 
 /// Runs the jobs one after the other.

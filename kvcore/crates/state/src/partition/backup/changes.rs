@@ -233,20 +233,20 @@ impl Changes {
         (id, parent): (PartitionId, &Changes),
         holds: impl Fn(&[u8]) -> bool,
     ) {
-        let (basis, keys) = {
+        let (basis, keys, is_recorded) = {
             let parent = parent.0.lock();
             let basis = match parent.basis {
                 Basis::Parent(..) => parent.basis,
                 _ if parent.knows_changes_after(parent.since) => Basis::Parent(id, parent.since),
                 _ => return,
             };
-            (basis, parent.keys_after(0))
+            (basis, parent.keys_after(0), parent.unrecorded.is_none())
         };
         let mut state = self.0.lock();
         if state.basis == Basis::None && state.since == index {
             keys.iter().filter(|key| holds(key)).for_each(|key| state.insert(key, index));
             state.basis = basis;
-            state.unrecorded = None;
+            state.unrecorded.take_if(|_| is_recorded);
             state.charge();
         }
     }

@@ -266,6 +266,21 @@ fn a_child_knows_its_share_of_the_changes_of_its_parent() {
 }
 
 #[test]
+fn a_child_awaits_a_record_if_its_parent_does() {
+    for (archived, awaits) in [(4, true), (5, false)] {
+        let [parent, child] = [5, 1].map(|index| {
+            let changes = Changes::default();
+            changes.loaded(index);
+            changes.enable(ChangeBudget::new(1 << 20));
+            changes
+        });
+        parent.archived(7, archived);
+        child.inherit(1, (HERE, &parent), |_| true);
+        assert_eq!(child.unrecorded_since().is_some(), awaits);
+    }
+}
+
+#[test]
 fn a_stop_reaches_the_node_also_from_a_loaded_state() {
     let budget = ChangeBudget::new(1 << 20);
     let mut fixture = Fixture::new(&budget);
