@@ -6,13 +6,14 @@ use bytesize::ByteSize;
 use kvcore_rpc::convert;
 use kvcore_rpc::message::CopyProgress;
 
-/// A rate is not estimated from less time.
+/// A rate is not estimated from less time, or from less than one in this many bytes.
 const SHORTEST_SAMPLE: Duration = Duration::from_secs(1);
+const SMALLEST_SHARE: u64 = 100;
 
 /// The progress of a copy that has run for `elapsed`, and continues at that rate.
 pub(crate) fn estimate(done: u64, total: u64, elapsed: Duration) -> CopyProgress {
     let left = total.saturating_sub(done);
-    let has_rate = done > 0 && elapsed >= SHORTEST_SAMPLE;
+    let has_rate = done > total / SMALLEST_SHARE && elapsed >= SHORTEST_SAMPLE;
     let left_ms = || (convert::millis(elapsed) as f64 * left as f64 / done as f64) as u64;
     CopyProgress { done: done.min(total), total, left_ms: has_rate.then(left_ms) }
 }
@@ -36,6 +37,7 @@ mod tests {
         let text =
             |mib: u64, ms| describe(&estimate(mib << 20, 1 << 30, Duration::from_millis(ms)));
         assert_eq!(text(0, 5000), "0 B of 1.0 GiB");
+        assert_eq!(text(1, 5000), "1.0 MiB of 1.0 GiB");
         assert_eq!(text(256, 500), "256.0 MiB of 1.0 GiB");
         assert_eq!(text(256, 10_000), "256.0 MiB of 1.0 GiB, about 30 s left");
         assert_eq!(text(256, 100_000), "256.0 MiB of 1.0 GiB, about 5 min left");

@@ -109,6 +109,10 @@ async fn take_steps(core: &Core, drain: &Drain) {
         // The status first, so that a close finds none that is older than the phase.
         drain.set_status(status::of(outcome, core, &absent, &attempt));
         cluster.process.set_drain_state(state);
+        // The callers have reported a failure, and the advice to keep the directory.
+        if left == Some(Duration::ZERO) && previous != outcome && outcome == Outcome::Drained {
+            tracing::warn!("the drain has succeeded after its time limit, so the data is safe");
+        }
         log_change(std::mem::replace(&mut previous, outcome), outcome, &attempt);
         let copying = cluster.copying().filter(|_| matches!(outcome, Outcome::Waiting(_)));
         drain.set_progress(copying.as_ref().map(copy_progress::describe));
