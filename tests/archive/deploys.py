@@ -33,7 +33,7 @@ class Deployment:
 
     def __init__(self, service: Service) -> None:
         self.service = service
-        self.secret = service.root / "secret"
+        self.secret = str(service.root / "secret")
         service.succeed("secret", "new", self.secret)
         self.numbers = count()
         self.ready: list[int] = []

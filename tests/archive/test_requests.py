@@ -1,5 +1,6 @@
 """An archive on a store that stalls, throttles or refuses single requests."""
 
+import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -166,7 +167,8 @@ def test_a_restore_that_retention_overtakes_starts_again_or_says_so(service, at_
         at = ["--at", datetime.now(UTC).isoformat()] if at_a_time else []
         restore = pool.submit(service.cli, "restore", service.archive, "--data-dir", service.root / "restored", *at)
         until(lambda: wanted)
-        until(lambda: db.put("key", str(time.time())) and deleted.is_set())
+        # Small increments would not cause the base that replaces the first.
+        until(lambda: db.put("key", os.urandom(8192)) and deleted.is_set())
         done = restore.result()
     assert done.returncode == int(at_a_time), done.stderr
     assert ("retention has deleted" in done.stderr) == at_a_time

@@ -42,7 +42,7 @@ pub async fn read(archive: &Archive, time_ms: Option<u64>) -> Result<Contents> {
     let point = archive.point_at(time_ms).await?;
     let file = archive.fetch(&point, std::env::temp_dir(), &|_, _| ()).await?;
     let mut contents = Vec::new();
-    Reader::new(Box::new(file), 0)?.read_all(&mut |records, _| {
+    Reader::new(Box::new(file), 0)?.with_locks().read_all(&mut |records, _| {
         contents.extend(records.iter().map(|record| {
             (record.key.to_vec(), record.value.to_vec(), record.revision, record.ttl_ms)
         }));
