@@ -109,9 +109,11 @@ class Deployment:
 
     def is_at_rest(self) -> bool:
         """Whether `health` passes, and no partition is about to split."""
-        with self.connect() as db:
+        # The instances may begin a recovery meanwhile, which ends the connection.
+        with suppress(distkv.Error), self.connect() as db:
             scaling = db.scaling()
             return bool(db.health()) and not scaling.splits
+        return False
 
     def check(self) -> None:
         """Exits unless the service has all acknowledged writes."""

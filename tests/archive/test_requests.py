@@ -52,6 +52,24 @@ def test_a_stop_does_not_wait_for_a_request_without_an_answer(service, method, t
     assert service.archived_keys() == 1
 
 
+def test_health_reports_how_far_a_recovery_has_come(service):
+    released = threading.Event()
+
+    def hold_parts(request):
+        if request.method == "GET" and "/parts/" in request.path:
+            released.wait(60)
+
+    service.start()
+    with service.connect() as db:
+        db.put("order", "paid")
+    assert service.stop() == [0]
+    service.proxy.intercept = hold_parts
+    service.launch()
+    until(lambda: "to be downloaded" in service.cli("health", "--endpoints", service.join[0], "--timeout=1s").stderr)
+    released.set()
+    service.wait_until_ready()
+
+
 def test_a_record_is_not_written_again_if_the_request_after_it_fails(service):
     records, refused = [], []
 

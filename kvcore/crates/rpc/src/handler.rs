@@ -87,6 +87,11 @@ pub trait Handler: Send + Sync + 'static {
         Ok(Origin { principal: principal?, ip, ..Origin::default() })
     }
 
+    /// What a node that is still starting waits for, if any caller may know that.
+    fn start_progress(&self) -> Option<String> {
+        None
+    }
+
     /// The node's cluster time, for the clients in its process. `None` while it does not serve.
     fn time(&self) -> Option<ClusterTime> {
         None

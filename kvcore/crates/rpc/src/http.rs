@@ -70,7 +70,7 @@ impl Monitored for Starting {
     }
 
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {
-        Box::pin(std::future::ready(Err(Error::not_serving("it is still starting; retry later"))))
+        Box::pin(std::future::ready(Err(Error::still_starting(None))))
     }
 }
 

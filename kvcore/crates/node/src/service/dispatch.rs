@@ -125,10 +125,7 @@ impl Handlers {
     fn not_serving(&self) -> Error {
         let error = Error::not_serving;
         match self.stopped.get() {
-            None => match self.start_progress.get().and_then(|progress| progress.lock().clone()) {
-                Some(progress) => error(&format!("it is waiting for {progress}; retry later")),
-                None => error("it is still starting; retry later"),
-            },
+            None => Error::still_starting(self.start_progress()),
             Some(None) => error("it was stopped; restart it or use another node"),
             Some(Some(Departure::Removed)) => {
                 error("it was removed from the cluster; use another node")
@@ -232,6 +229,10 @@ impl Handlers {
 }
 
 impl Handler for Handlers {
+    fn start_progress(&self) -> Option<String> {
+        self.start_progress.get()?.lock().clone()
+    }
+
     fn handle(
         &self,
         caller: &Arc<Caller>,

@@ -395,7 +395,10 @@ impl Inner {
         // A client's link is never checked again, so the node must already have its cluster.
         let is_starting = identity.node.is_some() && identity.cluster.is_none();
         if is_starting && caller.node.is_none() && !hello.probe {
-            return Err(Error::not_serving("it is still starting; retry later"));
+            let handler = self.handler.lock().clone();
+            return Err(Error::still_starting(
+                handler.and_then(|handler| handler.start_progress()),
+            ));
         }
         if identity.node.is_none() && identity.cluster.is_none() {
             identity.cluster = caller.cluster;

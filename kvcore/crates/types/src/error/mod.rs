@@ -73,6 +73,17 @@ impl Error {
             .for_reason(Reason::NotServing)
     }
 
+    /// The same for a node that is starting, with what it waits for.
+    #[doc(hidden)]
+    pub fn still_starting(awaited: Option<String>) -> Error {
+        match awaited {
+            Some(awaited) => {
+                Error::not_serving(&format!("it is waiting for {awaited}; retry later"))
+            }
+            None => Error::not_serving("it is still starting; retry later"),
+        }
+    }
+
     /// The error for a name that has not been resolved in time.
     #[doc(hidden)]
     pub fn slow_lookup() -> Error {
