@@ -53,19 +53,23 @@ def test_a_stop_does_not_wait_for_a_request_without_an_answer(service, method, t
 
 
 def test_health_reports_how_far_a_recovery_has_come(service):
-    released = threading.Event()
+    parts, released = [], threading.Event()
 
-    def hold_parts(request):
-        if request.method == "GET" and "/parts/" in request.path:
+    def hold_last_part(request):
+        if request.method == "PUT" and "/parts/" in request.path:
+            parts.append(request.path)
+        elif request.method == "GET" and request.path in parts[-1:]:
             released.wait(60)
 
-    service.start()
+    service.proxy.intercept = hold_last_part
+    service.start(archive_interval=0.2)
     with service.connect() as db:
-        db.put("order", "paid")
+        for key in "first", "second":
+            service.wait_until_archived()
+            db.put(key, "value")
     assert service.stop() == [0]
-    service.proxy.intercept = hold_parts
     service.launch()
-    until(lambda: "to be downloaded" in service.cli("health", "--endpoints", service.join[0], "--timeout=1s").stderr)
+    until(lambda: "downloaded: " in service.cli("health", "--endpoints", service.join[0], "--timeout=1s").stderr)
     released.set()
     service.wait_until_ready()
 
