@@ -19,6 +19,7 @@ BATCH = 256
 CALLERS = 4
 KEYS = 100_000
 MIB = 1 << 20
+PARTITION_BASE = "the archive's next record needs a base"
 SECONDS_PER_DAY = 86_400
 
 
@@ -104,13 +105,17 @@ def one_key() -> None:
                     service.wait_until_archived()
                 before = {part.name for part in (archive / "parts").iterdir()}
                 first = len(os.listdir(archive / "records"))
+                earlier_bases = service.log().count(PARTITION_BASE)
                 # After a drain, each write waits for a record of its own.
                 service.succeed("drain", service.dir(0))
                 for _ in range(10_000):
                     db.increment("visits")
             records = len(os.listdir(archive / "records")) - first
             sizes = [part.stat().st_size for part in (archive / "parts").iterdir() if part.name not in before]
-            print(f"{records} records of one key: parts of {sum(sizes)} bytes, at most {max(sizes)} (target: no base)")
+            bases = service.log().count(PARTITION_BASE) - earlier_bases
+            # A base of all keys is not logged, but cannot be smaller than their random values.
+            share = sum(sizes) / (KEYS * 100)
+            print(f"{records} records of one key: {share:.0%} of the store, {bases} bases of partitions (target: none)")
 
 
 def recovery() -> None:

@@ -1,6 +1,7 @@
 """Takes three instances with much data, the README's settings and steady writes through each kind of deploy.
 
 The arguments are the sizes in MiB. It fails if an acknowledged write is lost, or if `health` does not pass at rest.
+The archive is a directory, because an S3 server on the same cores takes more CPU time than the three instances.
 """
 
 import os
@@ -26,6 +27,8 @@ MEMORY_LIMIT_MIB = 512
 # The longest that a phase may take, and the grace period of the example Deployment.
 PHASE_SECONDS = 1800
 GRACE_SECONDS = 60
+# Longer than the interval of the archive.
+QUIET_SECONDS = 12
 
 
 class Deployment:
@@ -42,6 +45,7 @@ class Deployment:
         self.longest_lag = 0.0
         self.longest_stall = 0.0
         self.peak_mib = 0
+        self.part_bytes: dict[str, int] = {}
         self.stopped = threading.Event()
 
     def connect(self) -> distkv.Client:
@@ -97,10 +101,19 @@ class Deployment:
                     self.longest_stall = max(self.longest_stall, time.monotonic() - last)
                     last = time.monotonic()
 
+    def uploaded(self) -> int:
+        """The bytes of all parts that the archive has had at any call."""
+        for part in Path(self.service.archive, "parts").glob("[0-9]*"):
+            if part.name not in self.part_bytes:
+                with suppress(FileNotFoundError):
+                    self.part_bytes[part.name] = part.stat().st_size
+        return sum(list(self.part_bytes.values()))
+
     def sample(self) -> None:
-        """Notes the archive's lag and the peak memory."""
+        """Notes the archive's lag and uploads, and the peak memory."""
         while not self.stopped.wait(1):
             with suppress(OSError, RuntimeError):
+                self.uploaded()
                 lag = time.time() - self.service.archived_until()
                 self.longest_lag = max(self.longest_lag, lag if lag < float("inf") else 0)
                 for process in self.service.processes.values():
@@ -108,12 +121,19 @@ class Deployment:
                     self.peak_mib = max([self.peak_mib, *(int(kib) // 1024 for kib in peaks)])
 
     def is_at_rest(self) -> bool:
-        """Whether `health` passes, and no partition is about to split."""
+        """Whether `health` passes. Splits may still be running."""
         # The instances may begin a recovery meanwhile, which ends the connection.
         with suppress(distkv.Error), self.connect() as db:
-            scaling = db.scaling()
-            return bool(db.health()) and not scaling.splits
+            return bool(db.health())
         return False
+
+    def wait_for_compaction(self) -> None:
+        """Waits until no base or merge is being uploaded, which would count for the next phase."""
+        while True:
+            before = self.uploaded()
+            time.sleep(QUIET_SECONDS)
+            if self.uploaded() - before < MIB:
+                return
 
     def check(self) -> None:
         """Exits unless the service has all acknowledged writes."""
@@ -127,14 +147,15 @@ class Deployment:
     @contextmanager
     def phase(self, name: str) -> Iterator[None]:
         """Waits for the service to come to rest afterwards, checks its data, and prints the figures."""
-        began, uploaded = time.monotonic(), self.service.proxy.uploaded
+        began, uploaded = time.monotonic(), self.uploaded()
         self.longest_lag = self.longest_stall = self.peak_mib = 0
         yield
         until(self.is_at_rest, PHASE_SECONDS)
         seconds = time.monotonic() - began
         self.service.wait_until_archived()
+        self.wait_for_compaction()
         self.check()
-        share = (self.service.proxy.uploaded - uploaded) / (self.bulk_keys * VALUE_BYTES)
+        share = (self.uploaded() - uploaded) / (self.bulk_keys * VALUE_BYTES)
         print(
             f"{name}: {seconds:.0f} s, uploaded {share:.2%} of the store, lag up to {self.longest_lag:.1f} s,"
             f" longest pause of writes {self.longest_stall:.1f} s,"
@@ -161,9 +182,10 @@ def run(mib: int) -> None:
     print(f"{mib} MiB. Targets: a stop under 10 s, a lag under 30 s, 1.5 times the memory limit, 5% for a rollout")
     with (
         tempfile.TemporaryDirectory() as root,
-        Service(Path(root), size=12, serve=True) as service,
+        Service(Path(root), size=12, archive=f"{root}/archive", serve=True) as service,
         ThreadPoolExecutor() as pool,
     ):
+        service.create_archive()
         deployment = Deployment(service)
         deployment.add(3)
         background = [pool.submit(deployment.write), pool.submit(deployment.sample)]

@@ -101,9 +101,8 @@ bench-archive: build ### the archive on a local S3 server: write rate, increment
 	$(ON_DISK) scripts/with-s3.sh .venv/bin/python tests/archive/benchmark.py $(STEPS)
 
 bench-deploys: MIB ?= 500 5120
-bench-deploys: build ### take three instances with an archive through a rolling update, blue-green and scaling to zero; needs ten times the size on disk: MIB="500 5120" (25 minutes)
-	@$(if $(SKIP_SETUP),:,scripts/setup.sh iproute2)
-	$(ON_DISK) scripts/with-s3.sh .venv/bin/python tests/archive/deploys.py $(MIB)
+bench-deploys: build ### take three instances with an archive through a rolling update, blue-green and scaling to zero; needs ten times the size on disk: MIB="500 5120" (35 minutes)
+	$(ON_DISK) AWS_ENDPOINT_URL=http://127.0.0.1:1 .venv/bin/python tests/archive/deploys.py $(MIB)
 
 bench-instances: INSTANCES ?= 50
 bench-instances: build ### measure idle spares, and replace all instances of a service under writes: INSTANCES=50 (3 minutes)

@@ -25,8 +25,10 @@ def assert_serves_all_orders(shop, customers, complete_until=float("inf")):
 
 def roll_out(shop):
     old = {pod.name for pod in shop.pods()}
+    began = time.monotonic()
     shop.namespace.kubectl("rollout", "restart", "deployment/shop")
     wait_until(lambda: old.isdisjoint(pod.name for pod in shop.pods()), "the old pods to end")
+    log(f"the rollout took {time.monotonic() - began:.0f} s")
 
 
 def scale_to_zero_and_back(shop):
