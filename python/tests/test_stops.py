@@ -137,6 +137,24 @@ def test_restarts_splits_and_recoveries_upload_no_base(service, archived):
         assert dict(db.scan()) == expected
 
 
+def test_an_archive_that_a_deploy_has_replaced_is_not_recovered(service, archived):
+    replaced = archived | {"archive": service.root / "new archive"}
+    assert cli("archive", "create", replaced["archive"], "--cluster-name", "shop").returncode == 0
+    nodes = service.three(**archived)
+    assert is_archived(nodes[0].client())
+    for n in range(3):
+        nodes.append(service.node(3 + n, join=[service.address(2 + n), service.address(3 + n)], **replaced))
+        nodes[n].close()
+        until(lambda: replicas(nodes[-1].client()) == [4, 4, 4])
+    nodes[-1].client().put("late", "write")
+    together(distkv.Node.close, nodes[3:])
+    with pytest.raises(distkv.InvalidArgumentError, match="the archive is out of date"):
+        distkv.open(service.dir(6), **archived)
+    assert distkv.verify_backup(archived["archive"]).keys == len(DATA)
+    with distkv.open(service.dir(7), **replaced) as db:
+        assert db.get("late") == b"write"
+
+
 def passes_probe(node):
     host, port = node.http_address.rsplit(":", 1)
     with suppress(OSError), closing(HTTPConnection(host, int(port), timeout=5)) as http:

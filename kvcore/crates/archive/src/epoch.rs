@@ -187,8 +187,12 @@ impl Epoch {
             tokio::time::sleep_until(earlier + HEARTBEAT_GAP).await;
         }
         let object = format!("{HEARTBEATS}/{}", epoch_name(self.number));
-        let heartbeat =
-            Heartbeat { nonce: rand::random(), joins: self.joins, latest: self.point() };
+        let heartbeat = Heartbeat {
+            nonce: rand::random(),
+            joins: self.joins,
+            latest: self.point(),
+            abandoned_after: None,
+        };
         self.archive.put(&object, encode(&heartbeat)?).await?;
         *beaten = Some(Instant::now());
         drop(beaten);

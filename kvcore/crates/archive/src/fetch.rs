@@ -36,6 +36,7 @@ impl Archive {
         let cut = self.cut(point.record).await?;
         let manifest = self.manifest(&cut).await?;
         let total = manifest.base_bytes() + manifest.increment_bytes();
+        progress(0, total);
         let done = AtomicU64::new(0);
         let on_part = |bytes| progress(done.fetch_add(bytes, Ordering::Relaxed) + bytes, total);
 

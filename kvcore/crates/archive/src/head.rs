@@ -75,6 +75,13 @@ impl Head {
         self.is_final() || self.is_closed
     }
 
+    /// Whether that cluster has gone on with another archive or none, so that it has newer data elsewhere.
+    pub fn is_abandoned(&self) -> bool {
+        self.heartbeat
+            .as_ref()
+            .is_some_and(|heartbeat| heartbeat.abandoned_after == Some(self.last))
+    }
+
     /// Whether that cluster has `join` addresses or several members.
     pub fn joins(&self) -> bool {
         self.heartbeat.as_ref().map_or(self.claim.joins, |heartbeat| heartbeat.joins)
@@ -216,6 +223,17 @@ impl Archive {
         Ok(head.is_closed
             || self.create(&id.object(), encode(&Record::Closed { time_ms })?).await?
             || matches!(self.record(id).await?, Record::Closed { .. }))
+    }
+
+    /// Notes that the cluster goes on without this archive. Its next heartbeat or record, if it returns, undoes that.
+    pub async fn abandon(&self, head: &Head) -> Result<()> {
+        let heartbeat = Heartbeat {
+            nonce: rand::random(),
+            joins: head.joins(),
+            latest: head.heartbeat.as_ref().and_then(|heartbeat| heartbeat.latest.clone()),
+            abandoned_after: Some(head.last),
+        };
+        self.put(&format!("{HEARTBEATS}/{}", epoch_name(head.epoch)), encode(&heartbeat)?).await
     }
 
     /// When an epoch was claimed, by the store's own clock if it has one.

@@ -90,6 +90,9 @@ pub(super) struct Heartbeat {
     /// Whether the cluster has `join` addresses or several members.
     pub(super) joins: bool,
     pub(super) latest: Option<Point>,
+    /// The number of the last record, if the cluster has gone on without this archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) abandoned_after: Option<u64>,
 }
 
 /// A state of a cluster: that of a record, at an instant until which no key had changed.

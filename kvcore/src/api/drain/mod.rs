@@ -110,7 +110,7 @@ impl Wait {
 }
 
 /// For `distkv drain`: drains the node of a data directory until its service starts again, and blocks for the result.
-/// `on_progress` gets each new text that says how far the copying of replicas has come.
+/// `on_progress` gets each new text that says how far the drain has come.
 ///
 /// # Errors
 /// As [`Client::drain`](super::Client::drain); `Unavailable` also if the node has ended without a drain.

@@ -20,8 +20,8 @@ pub struct Drain {
 
 impl Drain {
     pub fn run(self) -> Result<ExitCode> {
-        let line = progress_bar::message("copying replicas")?;
-        let drained = drain_directory(&self.dir, |copied| line.set_message(copied.to_owned()));
+        let line = progress_bar::message("draining")?;
+        let drained = drain_directory(&self.dir, |step| line.set_message(step.to_owned()));
         line.finish_and_clear();
         drained?;
         report::print_json_or(self.json, &serde_json::json!({ "drained": true }), "drained\n")

@@ -172,6 +172,15 @@ impl ClusterView {
         }
     }
 
+    /// Whether a member has reported another archive than this node's, or none although this node has one.
+    pub(crate) fn has_other_archive(&self, node: NodeId) -> bool {
+        let own = self.process.archive.as_ref().map(|archive| archive.id);
+        let reports = self.peer_health.lock();
+        reports
+            .get(&node)
+            .is_some_and(|report| report.archive.as_ref().map(|archive| archive.id) != own)
+    }
+
     /// Pings every other member that has not been replaced, and returns the responses that arrive in time.
     pub(crate) async fn ping_all(&self, ping: Ping) -> Reports {
         // With `links`, a member first pings the others.

@@ -6,8 +6,10 @@
 //! - `recovery` claims the archive for a new cluster. `silence` decides for both that the old cluster has ended.
 //! - `lease` lets a member serve after a final record, and `stranded` ends a cluster that loses a quorum after one.
 //! - `lone_stop` is the stop of a cluster at the previous release's feature level.
+//! - `abandonment` marks an archive that the cluster no longer uses.
 //! - `files` has what a start checks, and the marks that a node leaves in its directory.
 
+mod abandonment;
 mod files;
 mod lease;
 mod lone_stop;
@@ -31,6 +33,7 @@ use kvcore_runtime::blocking;
 use kvcore_types::{Error, Result};
 use tokio::time::Instant;
 
+pub(super) use self::abandonment::mark_if_abandoned;
 pub(super) use self::files::{
     claim_before_serving, has_ended, resume, save_changes, show_progress, standing_at_start,
 };

@@ -126,6 +126,8 @@ impl Recovery {
         archive.check_name(&head, name)?;
         let refused = if head.claim.is_by(self.cluster) {
             return Ok(Some(head));
+        } else if head.is_abandoned() {
+            "the archive is out of date, because its cluster went on with another archive or without one; use the service's latest settings; to go back to this state, `distkv restore` it into a cluster with a new archive"
         } else if !options.ephemeral && head.point().is_some() {
             "the archive has data, which only an ephemeral node recovers; restore it with `distkv restore ARCHIVE --data-dir DIR`, and give the new cluster a new archive"
         } else if options.join.is_empty() && head.joins() && !head.is_final() {

@@ -153,14 +153,10 @@ fn others(cluster: &ClusterView) -> Vec<Other> {
     let local = Vec::from_iter(local.iter().filter_map(Weak::upgrade).map(|node| *node));
     let mut nodes = cluster.reachable();
     nodes.retain(|node| *node != cluster.node && !local.contains(node));
-    let own = cluster.process.archive.as_ref().map(|archive| archive.id);
-    let reports = cluster.peer_health.lock();
     let other = |node| Other {
         node,
-        has_archive: reports
-            .get(&node)
-            .is_none_or(|report| report.archive.as_ref().map(|archive| archive.id) == own),
-        is_finished: reports.get(&node).is_some_and(|report| report.finished),
+        has_archive: !cluster.has_other_archive(node),
+        is_finished: cluster.peer_health.lock().get(&node).is_some_and(|report| report.finished),
     };
     nodes.into_iter().map(other).collect()
 }

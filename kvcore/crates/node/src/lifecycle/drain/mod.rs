@@ -28,9 +28,9 @@ use self::attempt::Attempt;
 pub use self::control::Drain;
 pub(super) use self::directory::DirectoryRequests;
 use self::machine::{Outcome, Step};
+use super::archive::mark_if_abandoned;
 use super::waiting::{CopyLog, warn_of_risk};
 use crate::context::{Core, Phase};
-use crate::copy_progress;
 use crate::planner::timers::REMOVAL;
 use crate::storage::drain_file::DrainStatus;
 
@@ -77,7 +77,10 @@ pub(super) async fn before_stop(core: &Core, drain: &Drain, limit: Duration) -> 
     };
     match outcome {
         _ if process.drain_state().phase.is_saved() => {}
-        Ok(()) => drop(tokio::time::timeout(REMOVAL, departed.wait_for(Option::is_some)).await),
+        Ok(()) => {
+            mark_if_abandoned(core).await;
+            drop(tokio::time::timeout(REMOVAL, departed.wait_for(Option::is_some)).await);
+        }
         Err(error) if process.archive.is_some() => {
             let message =
                 "the node has stopped, but acknowledged writes may be only in its directory";
@@ -115,7 +118,7 @@ async fn take_steps(core: &Core, drain: &Drain) {
         }
         log_change(std::mem::replace(&mut previous, outcome), outcome, &attempt);
         let copying = cluster.copying().filter(|_| matches!(outcome, Outcome::Waiting(_)));
-        drain.set_progress(copying.as_ref().map(copy_progress::describe));
+        drain.set_progress(status::progress(outcome, copying.as_ref()));
         log.report(copying.as_ref());
         if let Some(action) = action {
             attempt.act(core, &absent, action).await;

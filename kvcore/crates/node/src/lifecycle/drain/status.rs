@@ -1,6 +1,7 @@
 //! Words the outcome of a drain's step for its callers: what it waits for, and what they can do.
 
 use itertools::Itertools;
+use kvcore_rpc::message::CopyProgress;
 use kvcore_types::{Error, Kind};
 
 use super::absent::Absent;
@@ -49,6 +50,16 @@ pub(super) fn of(outcome: Outcome, core: &Core, absent: &Absent, attempt: &Attem
     let is_last = state.members.keys().all(|node| *node == cluster.node || !state.holds(*node));
     let situation = if is_last { LAST } else { STOPPING };
     DrainStatus::Waiting(with_holdings(core, &format!("{situation}; {cause}")))
+}
+
+/// What a terminal shows meanwhile.
+pub(super) fn progress(outcome: Outcome, copying: Option<&CopyProgress>) -> Option<String> {
+    match outcome {
+        Outcome::Waiting(Awaited::Archive) => {
+            Some("writing the last changes to the archive".into())
+        }
+        _ => copying.map(|copy| format!("copying replicas: {}", copy_progress::describe(copy))),
+    }
 }
 
 fn failure(cluster: &ClusterView, attempt: &Attempt) -> String {
