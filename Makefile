@@ -305,7 +305,7 @@ SIM = export ROCKSDB_LIB_DIR=unused; $(COPY) CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO
 BUGS := SkippedSync ForgottenVote EndlessLease StaleConfirmation LostSessions HalfChange Heap BlindCommands NoReadLock \
 	LostDecision IgnoredLock NoDeletionList DroppedEvent EarlyExpiry UnloggedExpiry UncheckedFence UnconfirmedCut UnresolvedCut \
 	ServingParent UninheritedSessions SkippedFence JobClaimedTwice IgnoredStall NoElectionBackoff TransferToSlowDisk IgnoredLinks \
-	IgnoredZones NoLeaderBackoff
+	IgnoredZones NoLeaderBackoff EarlyCut
 LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease UnrevokedScaleIn VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
 	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches
 ARCHIVE_BUGS := UnarchivedWrite UnleasedRead UnarchivedLocks UnloggedStop PrematureFinalRecord UnclosedEpoch UncancelledStop

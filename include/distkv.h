@@ -395,6 +395,24 @@ typedef distkv_error *(*distkv_transaction_body)(const distkv_transaction *trans
                                                  void *user_data);
 
 /**
+ * A part of a key: a text or an integer.
+ */
+typedef struct {
+  /**
+   * UTF-8. Ignored for an integer.
+   */
+  distkv_slice text;
+  /**
+   * Whether the part is `integer`.
+   */
+  bool is_integer;
+  /**
+   * Ignored for a text.
+   */
+  int64_t integer;
+} distkv_key_part;
+
+/**
  * Identifies one acquisition of a lock. A write with a fence is refused once that lock is lost. It is plain data:
  * `key` is the key that stores the lock, `token` is the fencing token, and both may be sent to another process.
  */
@@ -819,6 +837,15 @@ distkv_error *distkv_options_set_end(distkv_options *options,
                                      distkv_slice end);
 
 /**
+ * Scan: continue after this key, in the direction of the scan (copied, at most 16 KiB, empty for none). Give the
+ * last key of one page to get the next. Default: none.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
+ */
+distkv_error *distkv_options_set_after(distkv_options *options,
+                                       distkv_slice after);
+
+/**
  * Scan: use descending key order. Default: false.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
@@ -1046,7 +1073,7 @@ distkv_future *distkv_client_open_async_v(uint32_t api_version,
                                           const distkv_options *options);
 
 /**
- * Takes the result of distkv_client_open_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_open_async or distkv_client_snapshot_async. Blocks until the future is complete.
  *
  * @param client Receives the client, NULL on failure. Free it with distkv_client_free.
  * @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -1215,8 +1242,8 @@ distkv_future *distkv_client_update_async(const distkv_client *client,
  * A key that exists throughout the scan is returned exactly once, despite concurrent writes. Does not block:
  * nothing is read before the first distkv_scan_next.
  *
- * @param options The scan's settings (prefix, start, end, reverse, limit, keys_only; consistency, prefer;
- *                timeout, which applies to each distkv_scan_next), NULL for all keys. Read during the call
+ * @param options The scan's settings (prefix, start, end, after, reverse, limit, keys_only; consistency,
+ *                prefer; timeout, which applies to each distkv_scan_next), NULL for all keys. Read during the call
  *                only.
  * @param scan    Receives the scan, NULL on failure. Free it with distkv_scan_free, before or after the client;
  *                once that is closed, distkv_scan_next returns DISTKV_CLOSED as soon as it needs another page.
@@ -1488,6 +1515,18 @@ distkv_error *distkv_batch_put(distkv_batch *batch,
 distkv_error *distkv_batch_delete(distkv_batch *batch, distkv_slice key);
 
 /**
+ * Appends an addition to a key's integer, as by distkv_transaction_add. Such a batch needs distkv_client_commit,
+ * whose result for it is that of a put.
+ *
+ * @param key 1 byte to 16 KiB. Copied.
+ * @param by  May be negative.
+ * @return As distkv_batch_put.
+ */
+distkv_error *distkv_batch_add(distkv_batch *batch,
+                               distkv_slice key,
+                               int64_t by);
+
+/**
  * Frees a batch. NULL does nothing. No other thread may be using it.
  */
 void distkv_batch_free(distkv_batch *batch);
@@ -1598,8 +1637,8 @@ distkv_future *distkv_transaction_get_many_async(const distkv_transaction *trans
  * Reads a whole key range in a transaction. The commit conflicts if a key in the part that was read has been
  * added, changed or deleted since.
  *
- * @param options The scan's settings (prefix, start, end, reverse, limit, keys_only), NULL for all keys. Read
- *                during the call only.
+ * @param options The scan's settings (prefix, start, end, after, reverse, limit, keys_only), NULL for all keys.
+ *                Read during the call only.
  * @param answers Receives all pairs, in order, NULL on failure. distkv_answers_key and distkv_answers_value read
  *                them; revisions are 0. Free it with distkv_answers_free.
  * @return As distkv_transaction_get.
@@ -1635,6 +1674,19 @@ distkv_error *distkv_transaction_put(const distkv_transaction *transaction,
  * @return As distkv_transaction_put.
  */
 distkv_error *distkv_transaction_delete(const distkv_transaction *transaction, distkv_slice key);
+
+/**
+ * Adds to a key's integer at the commit, without reading it, so transactions that only add to a key do not
+ * conflict. An absent key counts as 0, and the key keeps its TTL or lease. The commit returns
+ * DISTKV_INVALID_ARGUMENT if the value is no integer or the sum overflows. Does not block.
+ *
+ * @param key 1 byte to 16 KiB. Copied.
+ * @param by  May be negative.
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_add(const distkv_transaction *transaction,
+                                     distkv_slice key,
+                                     int64_t by);
 
 /**
  * Commits a transaction from distkv_client_begin_transaction. The handle must still be freed.
@@ -1741,7 +1793,7 @@ void distkv_checks_free(distkv_checks *checks);
  * Applies all writes atomically, across partitions, if all checks hold.
  *
  * @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
- * @param writes  The puts and deletes; there may be none. Read during the call only.
+ * @param writes  The puts, deletes and adds; there may be none. Read during the call only.
  * @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
  *                failure. Free it with distkv_answers_free. May be NULL.
@@ -1763,6 +1815,58 @@ distkv_future *distkv_client_commit_async(const distkv_client *client,
                                           const distkv_checks *checks,
                                           const distkv_batch *writes,
                                           const distkv_options *options);
+
+/**
+ * Takes a snapshot: a client whose gets, scans and counts read the state of all keys at one instant during this
+ * call. It holds no lock, has no limit on the keys that are read, and refuses writes.
+ *
+ * The nodes keep the values that are replaced meanwhile, so free it after its use. It also ends with `client`,
+ * after 10 minutes without a read, and if a node that holds a part of it stops. In the last two cases its reads
+ * return DISTKV_UNAVAILABLE.
+ *
+ * @param options  Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param snapshot Receives the snapshot, NULL on failure. Free it with distkv_client_free.
+ * @return As distkv_client_get; DISTKV_OVERLOADED also if too many snapshots are open. Thread-safe.
+ */
+distkv_error *distkv_client_snapshot(const distkv_client *client,
+                                     const distkv_options *options,
+                                     distkv_client **snapshot);
+
+/**
+ * Asynchronous form of distkv_client_snapshot, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_snapshot_async(const distkv_client *client,
+                                            const distkv_options *options);
+
+/**
+ * Joins parts into a key, such as "tickets/acme/#b42/". No text can reach into another part, and integers sort by
+ * value. The result is also the prefix of all keys that begin with these parts, and of no others.
+ *
+ * @param parts `count` parts. Borrowed for the call.
+ * @param key   Receives the key, NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. Thread-safe.
+ */
+distkv_error *distkv_make_key(const distkv_key_part *parts,
+                              size_t count,
+                              distkv_bytes **key);
+
+/**
+ * Reads one part of a key that distkv_make_key has made.
+ *
+ * @param key     Borrowed for the call.
+ * @param index   Counted from 0.
+ * @param found   Receives whether the key has that many parts, false on failure. May be NULL.
+ * @param text    Receives the part if it is a text, otherwise NULL. Free it with distkv_bytes_free. May be NULL.
+ * @param integer Receives the part if it is an integer, otherwise 0. May be NULL.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT for any other key, DISTKV_TOO_LARGE. Thread-safe.
+ */
+distkv_error *distkv_key_part_at(distkv_slice key,
+                                 size_t index,
+                                 bool *found,
+                                 distkv_bytes **text,
+                                 int64_t *integer);
 
 /**
  * Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put

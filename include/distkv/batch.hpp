@@ -45,6 +45,9 @@ public:
         return detail::outcome(distkv_batch_put_keep_ttl(handle(), key, value));
     }
 
+    /// Appends an addition to an integer, as by transaction::add. Such a batch must be committed too.
+    result<void> add(slice key, std::int64_t by = 1) { return detail::outcome(distkv_batch_add(handle(), key, by)); }
+
     /// Adds a delete.
     result<void> erase(slice key) { return detail::outcome(distkv_batch_delete(handle_.get(), key)); }
 

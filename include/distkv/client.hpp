@@ -31,6 +31,8 @@
 
 namespace distkv {
 
+class snapshot;
+
 /// A key-value client, through an in-process node (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is stored on a majority of the key's replicas when its call returns. The methods for
 /// counters, prefixes, administration and access control are in calls.hpp; transact and commit in transaction.hpp;
@@ -292,6 +294,10 @@ public:
             [&](const distkv_options *settings) { return distkv_client_scan(handle(), settings, &begun); });
         return detail::outcome(failure, distkv::scan(begun));
     }
+
+    /// Returns the state of all keys at one instant during this call; see snapshot.hpp.
+    inline result<distkv::snapshot> snapshot(time_limit timeout = {}) const;
+    inline future<distkv::snapshot> snapshot_async(time_limit timeout = {}) const;
 
     /// Closes the client: calls in flight end, and later ones fail with errc::closed. Other clients are unaffected.
     result<void> close() const { return detail::outcome(distkv_client_close(handle())); }

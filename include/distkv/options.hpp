@@ -177,6 +177,8 @@ struct scan_options {
     time_limit timeout = {};
     distkv::consistency consistency = distkv::consistency::linearizable;
     distkv::prefer prefer = distkv::prefer::leader;
+    /// Continue after this key, in the direction of the scan.
+    std::string after = {};
 };
 
 /// The options of a node. Units, bounds and defaults are in distkv.h, at distkv_options_set_listen and so on.

@@ -131,6 +131,7 @@ public:
         range(distkv_options_set_prefix, options.prefix);
         range(distkv_options_set_start, options.start);
         range(distkv_options_set_end, options.end);
+        range(distkv_options_set_after, options.after);
         flag(distkv_options_set_reverse, options.reverse);
         set(distkv_options_set_limit, options.limit);
         flag(distkv_options_set_keys_only, options.keys_only);

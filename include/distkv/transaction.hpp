@@ -160,6 +160,13 @@ public:
         });
     }
 
+    /// Adds to an integer at the commit, without reading it, so transactions that only add to a key do not conflict. An
+    /// absent key counts as 0, and the key keeps its TTL or lease.
+    result<void> add(slice key, std::int64_t by = 1) const
+    {
+        return detail::outcome(distkv_transaction_add(handle_, key, by));
+    }
+
     /// Makes the commit depend on a lock. If that is lost, the transaction fails with errc::conflict and is not retried.
     result<void> fence(const distkv::fence &held) const
     {

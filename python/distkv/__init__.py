@@ -71,6 +71,8 @@ from ._native import (
     Watch,
     __version__,
     connect,
+    key,
+    key_parts,
     open,
     restore,
     verify_backup,
@@ -107,6 +109,7 @@ from ._reports import (
     # END GENERATED
 )
 from ._ring import Newcomer, Tuning
+from ._snapshot import Snapshot
 from ._verdict import Verdict
 
 __all__ = [
@@ -166,6 +169,7 @@ __all__ = [
     "Queue",
     "Scan",
     "SessionExpiredError",
+    "Snapshot",
     "StorageFullError",
     "TimeoutError",
     "TooLargeError",
@@ -181,6 +185,8 @@ __all__ = [
     "WrongClusterError",
     "__version__",
     "connect",
+    "key",
+    "key_parts",
     "open",
     "restore",
     "verify_backup",

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast, overload
 
 from ._by_key import ByKey
@@ -25,7 +26,7 @@ _Call: TypeAlias = Coroutine[Any, Any, _T]
 class Transaction:
     """One attempt of a transaction; see `distkv.Transaction`. Reads are awaited and may run concurrently.
     If the function returns before one has ended, `transact` raises TypeError and commits nothing.
-    `put`, `delete`, `fence`, `enqueue` and `ack` only buffer, so they are not awaited."""
+    `put`, `put_many`, `add`, `delete`, `fence`, `enqueue` and `ack` only buffer, so they are not awaited."""
 
     __module__ = "distkv.aio"
 
@@ -33,16 +34,24 @@ class Transaction:
         self._attempt = attempt
         self._unfinished: list[str] = []
 
+    @cached_property
+    def _modifying(self) -> asyncio.Lock:
+        """For `JsonMap.modify`."""
+        return asyncio.Lock()
+
     def _call(self, method: str, *arguments: Any, **options: Any) -> _Call[Any]:
+        return self._track(method, lambda: getattr(self._attempt, method)(*arguments, **options))
+
+    def _track(self, name: str, start: Callable[[], Awaitable[_T]]) -> _Call[_T]:
         """Records a call at once. A coroutine function would learn of it only if it is awaited."""
 
-        async def call() -> Any:
+        async def call() -> _T:
             try:
-                return await getattr(self._attempt, method)(*arguments, **options)
+                return await start()
             finally:
-                self._unfinished.remove(method)
+                self._unfinished.remove(name)
 
-        self._unfinished.append(method)
+        self._unfinished.append(name)
         return call()
 
     def _reject_unfinished(self) -> None:
@@ -52,9 +61,13 @@ class Transaction:
                 "nothing was committed: await that call"
             )
 
-    def get(self, key: _Bytes) -> _Call[bytes | None]:
-        """Returns the value of a key, or None if it is absent."""
-        return self._call("get", key)
+    @overload
+    def get(self, key: _Bytes, default: None = None) -> _Call[bytes | None]: ...
+    @overload
+    def get(self, key: _Bytes, default: _T) -> _Call[bytes | _T]: ...
+    def get(self, key: _Bytes, default: Any = None) -> _Call[Any]:
+        """Returns the value of a key, or `default` if it is absent."""
+        return self._call("get", key, default)
 
     def get_many(self, keys: Iterable[_Bytes]) -> _Call[ByKey[bytes | None]]:
         """Returns a dict from each key, as bytes and in the order given, to its value or None."""
@@ -63,10 +76,11 @@ class Transaction:
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[False] = False,
@@ -74,40 +88,83 @@ class Transaction:
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[True],
     ) -> _Call[list[bytes]]: ...
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: bool = False,
     ) -> _Call[list[Any]]:
         """Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys."""
         return self._call(
-            "scan", prefix=prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only
+            "scan", prefix, start=start, end=end, after=after, reverse=reverse, limit=limit, keys_only=keys_only
         )
 
+    @overload
     def put(
         self,
         key: _Bytes,
         value: _Bytes,
         *,
+        if_absent: Literal[False] | None = None,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> None: ...
+    @overload
+    def put(
+        self,
+        key: _Bytes,
+        value: _Bytes,
+        *,
+        if_absent: Literal[True],
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> _Call[None]: ...
+    def put(
+        self,
+        key: _Bytes,
+        value: _Bytes,
+        *,
+        if_absent: bool | None = None,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> _Call[None] | None:
+        """Sets the value of a key when the transaction commits. With `if_absent` it reads, so it must be awaited."""
+        if if_absent is True:
+            return self._call("put", key, value, if_absent=True, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
+        self._attempt.put(key, value, if_absent=if_absent, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
+        return None
+
+    def put_many(
+        self,
+        mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
+        *,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
         keep_ttl: bool | None = None,
     ) -> None:
-        """Sets the value of a key when the transaction commits."""
-        self._attempt.put(key, value, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
+        """As `put`, for a mapping or an iterable of pairs."""
+        self._attempt.put_many(mapping_or_pairs, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
+
+    def add(self, key: _Bytes, by: int = 1) -> None:
+        """Adds to an integer when the transaction commits, without reading it, so that other adds do not conflict."""
+        self._attempt.add(key, by)
 
     def increment(
         self, key: _Bytes, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool | None = None

@@ -1,4 +1,4 @@
-"""Makes `distkv.Client` a `MutableMapping`.
+"""Makes `distkv.Client` a `MutableMapping`, and adds its other methods that are written in Python.
 
 A class of the extension module cannot inherit from a Python class, so `install` copies these methods into it.
 """
@@ -9,9 +9,10 @@ import inspect
 from collections.abc import ItemsView, Iterator, KeysView, Mapping, MutableMapping, ValuesView
 from typing import TYPE_CHECKING, Any
 
-from . import _update
+from . import _pickling, _update
 from ._map import Map
 from ._native import Client
+from ._snapshot import Snapshot
 from ._types import Duration
 from ._update import MISSING
 
@@ -38,6 +39,13 @@ class _Methods:
             return NotImplemented
         remaining = dict(other.items())
         return all(remaining.pop(key, MISSING) == value for key, value in self.items()) and not remaining
+
+    def __reduce__(self: Any) -> tuple[Any, ...]:
+        return _pickling.reduce(self)
+
+    def snapshot(self: Any, *, timeout: Duration | None = None) -> Snapshot:
+        """Returns a `Snapshot`: the state of all keys at one instant during this call, for a `with` block."""
+        return Snapshot(self._snapshot(timeout))
 
     def keys(self: Any) -> KeysView[bytes]:
         """Returns a view of the keys, in byte order. Each iteration is a scan."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, ItemsView, Iterator, MutableMapping, ValuesView
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
-from ._errors import InvalidArgumentError
+from ._json_codec import JsonCodec, unchanged
 from ._map import Map
 from ._native import Client, Transaction
+from ._snapshot import Snapshot
+from ._transaction_client import TransactionClient
 from ._types import Duration
 from ._update import MISSING
 
@@ -16,8 +17,14 @@ _T = TypeVar("_T")
 _D = TypeVar("_D")
 
 
-def _unchanged(value: Any) -> Any:
-    return value
+def _as_client(source: Client | Transaction | Snapshot) -> Client:
+    if isinstance(source, Transaction):
+        return cast(Client, TransactionClient(source))
+    if isinstance(source, Snapshot):
+        return cast(Client, source._client)
+    if not isinstance(source, Client):
+        raise TypeError("client must be a blocking distkv.Client; for asyncio, use distkv.aio.JsonMap")
+    return source
 
 
 class JsonMap(MutableMapping[str, _T]):
@@ -34,36 +41,34 @@ class JsonMap(MutableMapping[str, _T]):
     encode: converts a value to what `json.dumps` accepts, such as `dataclasses.asdict`.
 
     A value that is read is a copy: assign it again, or use `modify`. Otherwise it behaves like `Map`.
+
+    In place of a client it takes a `Transaction`, or a `Snapshot`, which it can only read; see `within`.
     """
 
     def __init__(
         self,
-        client: Client,
+        client: Client | Transaction | Snapshot,
         prefix: str | bytes,
         *,
-        decode: Callable[[Any], _T] = _unchanged,
-        encode: Callable[[_T], object] = _unchanged,
+        decode: Callable[[Any], _T] = unchanged,
+        encode: Callable[[_T], object] = unchanged,
     ) -> None:
-        if not isinstance(client, Client):
-            raise TypeError("client must be a blocking distkv.Client")
-        if prefix in ("", b""):
-            raise InvalidArgumentError("the prefix of a JsonMap is empty, so it would cover all keys; give one")
-        self._client, self._map = client, Map(client, prefix)
-        self._decode, self._encode = decode, encode
+        self._client = _as_client(client)
+        self._codec = JsonCodec(prefix, decode, encode)
+        self._map = Map(self._client, prefix)
+        self._dumps, self._loads = self._codec.dumps, self._codec.loads
 
-    def _dumps(self, value: _T) -> str:
-        return json.dumps(self._encode(value), ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    def within(self, view: Transaction | Snapshot) -> JsonMap[_T]:
+        """Returns the same map, whose reads and writes are those of a transaction or a snapshot.
 
-    def _loads(self, key: str, stored: bytes) -> _T:
-        try:
-            parsed = json.loads(stored)
-        except ValueError as error:
-            raise ValueError(f"the value of {self._map._key(key)!r} is not JSON; read it with Map") from error
-        try:
-            return self._decode(parsed)
-        except KeyError as error:
-            # `get` would take it for an absent key.
-            raise ValueError(f"the value of {self._map._key(key)!r} lacks the field {error}") from error
+        >>> users = distkv.JsonMap(db, "users/")
+        >>> def rename(tx):
+        ...     users.within(tx)["grace"] = users.within(tx).pop("ada", {})
+        >>> db.transact(rename)
+        >>> dict(users)
+        {'grace': {}}
+        """
+        return JsonMap(view, self._codec.prefix, decode=self._codec.decode, encode=self._codec.encode)
 
     def __getitem__(self, key: str) -> _T:
         return self._loads(key, self._map[key])
@@ -115,10 +120,7 @@ class JsonMap(MutableMapping[str, _T]):
 
         def rewrite(tx: Transaction) -> _T:
             stored = tx.get(name)
-            if (current := initial if stored is None else stored) is None:
-                raise KeyError(key)
-            if (changed := change(self._loads(key, current))) is None:
-                raise TypeError("change returned None; it must return the new value, also after changing it in place")
+            changed = self._codec.changed(key, initial if stored is None else stored, change)
             tx.put(name, self._dumps(changed), keep_ttl=True)
             return changed
 

@@ -16,6 +16,7 @@ from ._aio_queue import Job as _AsyncJob
 from ._by_key import ByKey
 from ._coordination import Fence, Ttl
 from ._entry import Entry
+from ._pickling import Origin
 from ._queue import Queue
 from ._reports import (
     AccessList,
@@ -35,7 +36,8 @@ from ._reports import (
 )
 from ._reports import BackupInfo
 from ._ring import Newcomer, Tuning
-from ._settings import ClientSettings, Settings
+from ._settings import ConnectSettings, Settings
+from ._snapshot import Snapshot
 from ._types import Duration, FilePath, Location, Size, _Consistency, _Prefer
 from ._verdict import Verdict
 from ._worker import Stop, WorkerOptions
@@ -62,10 +64,13 @@ __all__ = [
     "close_all",
     "close_before_uwsgi_reload",
     "connect",
+    "connect_child",
     "deliver_sigterm",
     "drain_children",
     "end_logs",
     "is_ephemeral",
+    "key",
+    "key_parts",
     "logs_draining",
     "open",
     "print_logs",
@@ -90,7 +95,7 @@ class _Expiry(TypedDict, total=False):
     lease: _Lease | None
     keep_ttl: bool
 
-_Write: TypeAlias = _Change | tuple[Literal["put"], _Bytes, _Bytes, _Expiry]
+_Write: TypeAlias = _Change | tuple[Literal["put"], _Bytes, _Bytes, _Expiry] | tuple[Literal["add"], _Bytes, int]
 _T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)
 
@@ -99,12 +104,13 @@ KINDS: Final[tuple[tuple[int, str, bool, bool], ...]]
 NODE_SETTINGS: Final[list[tuple[str, str]]]
 CLIENT_SETTINGS: Final[list[tuple[str, str]]]
 
-def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[ClientSettings]) -> Client:
+def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[ConnectSettings]) -> Client:
     """Connects to a cluster through any of its members; the client finds the others itself.
 
     endpoints: `HOST:PORT` of members, as a list or separated by commas. Or a URL, whose settings override
         the keywords: `distkv://HOST:PORT,HOST:PORT?tls_dir=DIR`. Or a directory, which is opened as a shared
-        store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`.
+        store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`. Or `:memory:`, for a new and
+        empty store that ends with the client, as in a test.
     timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
     secret, secret_file: the cluster's secret, or a file with it; enables TLS, and gives full access.
     tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
@@ -112,9 +118,15 @@ def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[
     token: a user's token, in place of a certificate; needs TLS.
     cluster_name: refuse a cluster that has another name.
 
+    A directory and `:memory:` also take the keywords of `Node`. Any other client can be passed to a process pool,
+    unless it has a secret or a token as text: each process then connects once.
+
         >>> with distkv.Node() as node, distkv.connect(node.address) as db:
         ...     db.get("greeting")
     """
+
+def connect_child(origin: Origin) -> Client:
+    """`connect` for an unpickled client, with the fields of its `origin`."""
 
 def open(path: FilePath, *, shared: bool = False, **settings: Unpack[Settings]) -> Client:
     """Opens a store in a directory: starts a node in this process, and returns a client of it. Closing the
@@ -160,6 +172,24 @@ def restore(
 def verify_backup(path: FilePath) -> BackupInfo:
     """Reads a backup file completely, checks it, and returns a `BackupInfo`. CorruptionError if it is truncated or
     corrupt, InvalidArgumentError if it cannot be opened or is not a backup.
+    """
+
+def key(first: str | int, /, *parts: str | int) -> str:
+    """Joins texts and integers into a key. No text can reach into another part, and integers sort by value. The result
+    is also the prefix of all keys that begin with these parts, and of no others.
+
+        >>> distkv.key("tickets", "a/b", 42)
+        'tickets/a%2Fb/#b42/'
+        >>> db[distkv.key("tickets", "a/b", 42)] = "open"
+        >>> db.count(distkv.key("tickets", "a/b")), db.count(distkv.key("tickets", "a"))
+        (1, 0)
+    """
+
+def key_parts(key: _Bytes) -> tuple[Any, ...]:
+    """Returns the parts of a key that `key` has made. InvalidArgumentError for any other.
+
+    >>> distkv.key_parts(b"tickets/a%2Fb/#b42/")
+    ('tickets', 'a/b', 42)
     """
 
 def block_signals() -> None:
@@ -494,10 +524,12 @@ class Client(MutableMapping[bytes, bytes]):
         >>> db.get_entry("greeting") == distkv.Entry(b"hello", revision, "linearizable")
         True
         """
+    @overload
     def get_many(
         self,
         keys: Iterable[_Bytes],
         *,
+        revisions: Literal[False] = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         by_partition: bool = False,
@@ -506,7 +538,32 @@ class Client(MutableMapping[bytes, bytes]):
         """Reads an iterable of keys in one call. Returns a dict from each key, as bytes and in the order given, to
         its value, or None if it is absent. The keys are read at one instant, unless the read is stale;
         with `by_partition`, only those of one partition are (see `batch`). The limits are 10,000
-        keys and 256 MiB of values. `consistency` and `prefer` are as for `get`.
+        keys and 256 MiB of values. `consistency` and `prefer` are as for `get`. With `revisions`, the dict has an
+        `Entry` in place of each value.
+
+            >>> db["a"] = "1"
+            >>> db.get_many(["a", "b"])
+            {b'a': b'1', b'b': None}
+
+        If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
+        exception in place of each value that could not be read.
+        """
+    @overload
+    def get_many(
+        self,
+        keys: Iterable[_Bytes],
+        *,
+        revisions: Literal[True],
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        by_partition: bool = False,
+        timeout: Duration | None = None,
+    ) -> ByKey[Entry | None]:
+        """Reads an iterable of keys in one call. Returns a dict from each key, as bytes and in the order given, to
+        its value, or None if it is absent. The keys are read at one instant, unless the read is stale;
+        with `by_partition`, only those of one partition are (see `batch`). The limits are 10,000
+        keys and 256 MiB of values. `consistency` and `prefer` are as for `get`. With `revisions`, the dict has an
+        `Entry` in place of each value.
 
             >>> db["a"] = "1"
             >>> db.get_many(["a", "b"])
@@ -557,13 +614,15 @@ class Client(MutableMapping[bytes, bytes]):
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[False] = False,
+        revisions: Literal[False] = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         timeout: Duration | None = None,
@@ -572,9 +631,11 @@ class Client(MutableMapping[bytes, bytes]):
         `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
         concurrent writes.
 
+        after: continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
         reverse: scan in descending key order.
         limit: the maximum number of keys. None: all.
         keys_only: yield only keys; values are not transferred.
+        revisions: yield `(key, value, revision)`, or with `keys_only`, `(key, revision)`.
         consistency, prefer: as for `get`, for each page.
         timeout: seconds that each page may take.
 
@@ -589,13 +650,15 @@ class Client(MutableMapping[bytes, bytes]):
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[True],
+        revisions: Literal[False] = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         timeout: Duration | None = None,
@@ -604,9 +667,11 @@ class Client(MutableMapping[bytes, bytes]):
         `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
         concurrent writes.
 
+        after: continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
         reverse: scan in descending key order.
         limit: the maximum number of keys. None: all.
         keys_only: yield only keys; values are not transferred.
+        revisions: yield `(key, value, revision)`, or with `keys_only`, `(key, revision)`.
         consistency, prefer: as for `get`, for each page.
         timeout: seconds that each page may take.
 
@@ -618,6 +683,84 @@ class Client(MutableMapping[bytes, bytes]):
             >>> next(db.scan(prefix="user/", reverse=True, limit=1, keys_only=True), None)
             b'user/2'
         """
+    @overload
+    def scan(
+        self,
+        prefix: _Bytes | None = None,
+        *,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        after: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[False] = False,
+        revisions: Literal[True],
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        timeout: Duration | None = None,
+    ) -> Scan[tuple[bytes, bytes, int]]:
+        """Returns an iterator of `(key, value)`, in byte order, over the keys with `prefix` from `start` (inclusive) to
+        `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
+        concurrent writes.
+
+        after: continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
+        reverse: scan in descending key order.
+        limit: the maximum number of keys. None: all.
+        keys_only: yield only keys; values are not transferred.
+        revisions: yield `(key, value, revision)`, or with `keys_only`, `(key, revision)`.
+        consistency, prefer: as for `get`, for each page.
+        timeout: seconds that each page may take.
+
+            >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace"})
+            >>> for key, value in db.scan(prefix="user/"):
+            ...     print(key, value)
+            b'user/1' b'Ada'
+            b'user/2' b'Grace'
+            >>> next(db.scan(prefix="user/", reverse=True, limit=1, keys_only=True), None)
+            b'user/2'
+        """
+    @overload
+    def scan(
+        self,
+        prefix: _Bytes | None = None,
+        *,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        after: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[True],
+        revisions: Literal[True],
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        timeout: Duration | None = None,
+    ) -> Scan[tuple[bytes, int]]:
+        """Returns an iterator of `(key, value)`, in byte order, over the keys with `prefix` from `start` (inclusive) to
+        `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
+        concurrent writes.
+
+        after: continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
+        reverse: scan in descending key order.
+        limit: the maximum number of keys. None: all.
+        keys_only: yield only keys; values are not transferred.
+        revisions: yield `(key, value, revision)`, or with `keys_only`, `(key, revision)`.
+        consistency, prefer: as for `get`, for each page.
+        timeout: seconds that each page may take.
+
+            >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace"})
+            >>> for key, value in db.scan(prefix="user/"):
+            ...     print(key, value)
+            b'user/1' b'Ada'
+            b'user/2' b'Grace'
+            >>> next(db.scan(prefix="user/", reverse=True, limit=1, keys_only=True), None)
+            b'user/2'
+        """
+    def snapshot(self, *, timeout: Duration | None = None) -> Snapshot:
+        """Returns a `Snapshot`: the state of all keys at one instant during this call, for a `with` block."""
+    def _snapshot(self, timeout: Duration | None) -> Client:
+        """A blocking client that reads one instant; for `Snapshot`."""
+    def _origin(self) -> Origin | None:
+        """None unless it is from `connect`."""
     @overload  # type: ignore[override]  # the keyword `timeout` is not a key
     def update(
         self,
@@ -726,7 +869,7 @@ class Client(MutableMapping[bytes, bytes]):
         """Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
 
         checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
-        writes: `("put", key, value)` and `("delete", key)`, applied in order. A key expires with
+        writes: `("put", key, value)`, `("delete", key)` and `("add", key, amount)`, applied in order. A key expires with
             `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`, and keeps its expiry
             with `{"keep_ttl": True}`.
         fence: as for `put`.
@@ -1349,17 +1492,23 @@ class Transaction:
     Reads see the transaction's own writes, which are buffered until the function returns. After that, every
     method raises ClosedError. Several threads may use it at once.
     """
-    def get(self, key: _Bytes) -> bytes | None:
-        """Returns the value of a key, or None if it is absent."""
+    @overload
+    def get(self, key: _Bytes, default: None = None) -> bytes | None:
+        """Returns the value of a key, or `default` if it is absent."""
+    @overload
+    def get(self, key: _Bytes, default: _T) -> bytes | _T:
+        """Returns the value of a key, or `default` if it is absent."""
+    def __contains__(self, key: _Bytes, /) -> bool: ...
     def get_many(self, keys: Iterable[_Bytes]) -> ByKey[bytes | None]:
         """Returns a dict from each key, as bytes and in the order given, to its value or None."""
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[False] = False,
@@ -1370,10 +1519,11 @@ class Transaction:
     @overload
     def scan(
         self,
-        *,
         prefix: _Bytes | None = None,
+        *,
         start: _Bytes | None = None,
         end: _Bytes | None = None,
+        after: _Bytes | None = None,
         reverse: bool = False,
         limit: int | None = None,
         keys_only: Literal[True],
@@ -1381,22 +1531,41 @@ class Transaction:
         """Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys. The arguments
         are those of `Client.scan`. A concurrent insert into the range is a conflict.
         """
+    def add(self, key: _Bytes, by: int = 1) -> None:
+        """Adds to an integer when the transaction commits, without reading it. Transactions that only add to a key do not
+        conflict. An absent key counts as 0, and the key keeps its TTL or lease. Does not block.
+
+        A later read of the key sees the sum, and can conflict like any read. If the value is no integer or the sum
+        overflows, `transact` raises InvalidArgumentError.
+        """
     def increment(self, key: _Bytes, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool | None = None) -> int:
         """Reads an integer, writes its sum with `by` when the transaction commits, and returns that sum. The key keeps
-        its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`.
+        its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`. Concurrent increments
+        of a key conflict, so use `add` unless you need the sum.
         """
     def put(
         self,
         key: _Bytes,
         value: _Bytes,
         *,
+        if_absent: bool | None = None,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
         keep_ttl: bool | None = None,
     ) -> None:
-        """Sets the value of a key when the transaction commits. Does not block. `ttl`, `lease` and `keep_ttl` are
-        as for `Client.put`.
+        """Sets the value of a key when the transaction commits. `ttl`, `lease` and `keep_ttl` are as for `Client.put`.
+
+        if_absent: reads the key first, and raises ConflictError if it exists. Without it, the call does not block.
         """
+    def put_many(
+        self,
+        mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
+        *,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> None:
+        """As `put`, for a mapping or an iterable of pairs. Does not block."""
     def delete(self, key: _Bytes) -> None:
         """Deletes a key when the transaction commits. Does not block."""
     def fence(self, lock: _Fence) -> None:
@@ -1581,7 +1750,7 @@ class Scan(Generic[_T_co]):
     Each page of a partition comes from one point-in-time view; different pages and partitions use different
     views. A value above 1 MiB, or above 128 KiB with 64 partitions, is fetched individually when the scan
     reaches it, and may be newer. A key that exists throughout the scan is returned exactly once, despite
-    concurrent writes.
+    concurrent writes. The scan of a `Snapshot` reads one instant.
     """
     def __iter__(self) -> Self: ...
     def __next__(self) -> _T_co: ...

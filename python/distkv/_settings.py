@@ -68,10 +68,16 @@ class Settings(_TlsSettings, total=False):
 
 
 class ClientSettings(_TlsSettings, total=False):
-    """The keywords of `distkv.connect` other than `timeout`."""
+    """The keywords of `distkv.connect` for a cluster, other than `timeout`."""
 
     token: str | None
     cluster_name: str | None
+
+
+class ConnectSettings(Settings, total=False):
+    """The keywords of `distkv.connect` for any location. Only a directory and `:memory:` take those of a node."""
+
+    token: str | None
 
 
 def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:

@@ -41,10 +41,13 @@ from ._aio_backup import restore, verify_backup
 from ._aio_calls import ForwardedMethods as _ForwardedMethods
 from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
+from ._aio_json_map import JsonMap
 from ._aio_mapping import MappingMethods as _MappingMethods
 from ._aio_mutex import Mutex
 from ._aio_queue import Job, Queue
+from ._aio_ranges import RangeMethods as _RangeMethods
 from ._aio_scan import Scan
+from ._aio_snapshot import Snapshot
 from ._aio_threads import close_on_thread as _close_on_thread
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
@@ -53,19 +56,21 @@ from ._by_key import ByKey
 from ._coordination import NO_FENCE as _NO_FENCE
 from ._entry import Entry
 from ._reports import Status
-from ._settings import ClientSettings as _ClientSettings
+from ._settings import ConnectSettings as _ConnectSettings
 from ._settings import Settings as _Settings
 from ._types import Duration, FilePath, Location
 
 __all__ = [
     "Client",
     "Job",
+    "JsonMap",
     "Lease",
     "Lock",
     "Mutex",
     "Node",
     "Queue",
     "Scan",
+    "Snapshot",
     "Transaction",
     "Watch",
     "connect",
@@ -89,7 +94,13 @@ _T = TypeVar("_T")
 
 
 class Client(
-    _BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMethods, _TransactionMethods, _WorkerMethods
+    _BackupMethods,
+    _CoordinationMethods,
+    _ForwardedMethods,
+    _MappingMethods,
+    _TransactionMethods,
+    _WorkerMethods,
+    _RangeMethods,
 ):
     """An asynchronous key-value client, created by `connect`, `open` or `Node.client`. The constructor wraps any
     `distkv.Client`, which remains usable. See `distkv.Client` for details of each operation."""
@@ -194,20 +205,48 @@ class Client(
         got = self._client.get_entry(key, consistency=consistency, prefer=prefer, timeout=timeout)
         return cast(Entry | None, await got)
 
+    @overload
     async def get_many(
         self,
         keys: Iterable[_Bytes],
         *,
+        revisions: Literal[False] = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         by_partition: bool = False,
         timeout: Duration | None = None,
-    ) -> ByKey[bytes | None]:
-        """Reads many keys in one call and returns their values, by key."""
+    ) -> ByKey[bytes | None]: ...
+    @overload
+    async def get_many(
+        self,
+        keys: Iterable[_Bytes],
+        *,
+        revisions: Literal[True],
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        by_partition: bool = False,
+        timeout: Duration | None = None,
+    ) -> ByKey[Entry | None]: ...
+    async def get_many(
+        self,
+        keys: Iterable[_Bytes],
+        *,
+        revisions: bool = False,
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        by_partition: bool = False,
+        timeout: Duration | None = None,
+    ) -> ByKey[Any]:
+        """Reads many keys in one call and returns their values, or with `revisions` their entries, by key."""
         got = self._client.get_many(
-            keys, consistency=consistency, prefer=prefer, by_partition=by_partition, timeout=timeout
+            keys,
+            revisions=revisions,
+            consistency=consistency,
+            prefer=prefer,
+            by_partition=by_partition,
+            timeout=timeout,
         )
-        return cast("ByKey[bytes | None]", await got)
+        return cast("ByKey[Any]", await got)
 
     async def put_many(
         self,
@@ -288,61 +327,6 @@ class Client(
             changed = change(found)
             if inspect.isawaitable(changed):
                 changed = await changed
-
-    @overload
-    def scan(
-        self,
-        *,
-        prefix: _Bytes | None = None,
-        start: _Bytes | None = None,
-        end: _Bytes | None = None,
-        reverse: bool = False,
-        limit: int | None = None,
-        keys_only: Literal[False] = False,
-        consistency: _Consistency = "linearizable",
-        prefer: _Prefer = "leader",
-        timeout: Duration | None = None,
-    ) -> Scan[tuple[bytes, bytes]]: ...
-    @overload
-    def scan(
-        self,
-        *,
-        prefix: _Bytes | None = None,
-        start: _Bytes | None = None,
-        end: _Bytes | None = None,
-        reverse: bool = False,
-        limit: int | None = None,
-        keys_only: Literal[True],
-        consistency: _Consistency = "linearizable",
-        prefer: _Prefer = "leader",
-        timeout: Duration | None = None,
-    ) -> Scan[bytes]: ...
-    def scan(
-        self,
-        *,
-        prefix: _Bytes | None = None,
-        start: _Bytes | None = None,
-        end: _Bytes | None = None,
-        reverse: bool = False,
-        limit: int | None = None,
-        keys_only: bool = False,
-        consistency: _Consistency = "linearizable",
-        prefer: _Prefer = "leader",
-        timeout: Duration | None = None,
-    ) -> Scan[Any]:
-        """Returns an ordered scan of a key range, for `async for`."""
-        scan = self._client.scan(
-            prefix=prefix,
-            start=start,
-            end=end,
-            reverse=reverse,
-            limit=limit,
-            keys_only=keys_only,
-            consistency=consistency,
-            prefer=prefer,
-            timeout=timeout,
-        )
-        return Scan(scan)
 
     async def close(self) -> None:
         """Closes the client, and its node if `open` created it. Closing twice is not an error."""
@@ -483,10 +467,10 @@ class _Opening:
             await self._client.__aexit__(*exception)
 
 
-def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[_ClientSettings]) -> _Opening:
+def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[_ConnectSettings]) -> _Opening:
     """Connects to a cluster through any of its members: `await` it, or use it with `async with`.
 
-    endpoints: `HOST:PORT` of members, a `distkv://` URL or a directory, as for `distkv.connect`.
+    endpoints: `HOST:PORT` of members, a `distkv://` URL, a directory or `:memory:`, as for `distkv.connect`.
     timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
     """
     return _Opening(lambda awaited: awaited.connect(endpoints, timeout, **settings))

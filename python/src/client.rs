@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::connection::Connection;
+use crate::convert::{self, argument};
 use crate::runtime::bridge::Bridges;
 use crate::runtime::errors::guard;
 use crate::runtime::handle::{Handle, Resource, ensure_open, get};
@@ -31,17 +32,28 @@ pub struct Client {
     handle: Arc<Handle<Connection>>,
     /// Set for an asyncio client: delivers results to the running event loop.
     bridges: Option<Arc<Bridges>>,
+    /// Set by `connect`: what another process needs to open the same store.
+    origin: Option<Arc<Py<PyAny>>>,
 }
 
 impl Client {
     /// Creates a blocking client.
     pub fn new(connection: Connection) -> Client {
-        Client { handle: Handle::new(connection), bridges: None }
+        Client { handle: Handle::new(connection), bridges: None, origin: None }
+    }
+
+    /// Lets the client be pickled. `origin` is a `distkv._pickling.Origin`.
+    pub fn with_origin(self, origin: Py<PyAny>) -> Client {
+        Client { origin: Some(Arc::new(origin)), ..self }
     }
 
     /// Another reference to this client; closing either closes both.
     pub fn share(&self) -> Client {
-        Client { handle: Arc::clone(&self.handle), bridges: self.bridges.clone() }
+        Client {
+            handle: Arc::clone(&self.handle),
+            bridges: self.bridges.clone(),
+            origin: self.origin.clone(),
+        }
     }
 
     /// The connection; see [`Handle::get`].
@@ -125,7 +137,29 @@ impl Client {
     /// A view of this client whose calls return futures of the running event loop.
     fn _awaiting(&self) -> Client {
         let bridges = Some(self.bridges.clone().unwrap_or_default());
-        Client { handle: Arc::clone(&self.handle), bridges }
+        Client { bridges, ..self.share() }
+    }
+
+    /// A blocking client that reads one instant; for `Snapshot`.
+    fn _snapshot<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let connection = self.connection(py)?;
+            self.call(
+                py,
+                move |client| client.snapshot(options),
+                move |py, snapshot| object(py, Client::new(connection.with_snapshot(snapshot))),
+            )
+        })
+    }
+
+    /// None unless it is from `connect`.
+    fn _origin(&self, py: Python<'_>) -> Option<Py<PyAny>> {
+        self.origin.as_ref().map(|origin| origin.clone_ref(py))
     }
 
     /// Whether its node or shared store has `local_reads`.

@@ -29,6 +29,11 @@ impl Connection {
         Connection { owns_node: true, ..Connection::in_process(client, node) }
     }
 
+    /// A snapshot of this client. It keeps the node alive, and does not own it.
+    pub fn with_snapshot(self, snapshot: api::Client) -> Connection {
+        Connection { client: snapshot, node: self.node, owns_node: false }
+    }
+
     /// The core's client.
     pub fn client(&self) -> &api::Client {
         &self.client

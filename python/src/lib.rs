@@ -33,7 +33,7 @@ use pyo3::prelude::*;
 use crate::cluster::{backup, node, opening};
 use crate::convert::{exports, settings};
 use crate::coordination::{job, lease, lock, watch};
-use crate::data::{check, scan, transaction};
+use crate::data::{check, key_parts, scan, transaction};
 use crate::runtime::errors::{self, guard};
 use crate::runtime::{gevent, handle, interpreter, logs, process_exit, sigterm};
 
@@ -61,7 +61,10 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(exports::timeout_seconds, module)?)?;
     module.add_function(wrap_pyfunction!(exports::to_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(convert::settings::is_ephemeral, module)?)?;
+    module.add_function(wrap_pyfunction!(key_parts::key, module)?)?;
+    module.add_function(wrap_pyfunction!(key_parts::key_parts, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
+    module.add_function(wrap_pyfunction!(opening::connect_child, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(backup::restore, module)?)?;
     module.add_function(wrap_pyfunction!(backup::verify_backup, module)?)?;

@@ -131,7 +131,7 @@ def test_a_change_of_the_wrong_shape(db: distkv.Client, bad: Any) -> None:
 
 def test_a_change_that_is_not_known(db: distkv.Client) -> None:
     bad: Any = ("append", "k", "v")
-    with pytest.raises(distkv.InvalidArgumentError, match="change=`append` allowed=`put, delete`"):
+    with pytest.raises(distkv.InvalidArgumentError, match="change=`append` allowed=`put, delete, and in a commit add`"):
         db.batch([bad])
 
 

@@ -154,7 +154,7 @@ def test_start_and_end_narrow_a_prefix(kv: distkv.Client, own: bytes) -> None:
 def test_options_that_make_no_sense(db: distkv.Client) -> None:
     scan: Any = db.scan
     with pytest.raises(TypeError):
-        scan(b"prefix")
+        scan(b"start", b"end")
     with pytest.raises(distkv.InvalidArgumentError, match="argument=`limit` value=`-1`"):
         scan(limit=-1)
     with pytest.raises(distkv.InvalidArgumentError, match="argument=`timeout`"):

@@ -208,13 +208,30 @@ def test_a_deleted_prefix(site, runbook, tmp_path):
     site.assert_audited("RestorePrefix", "orders/", "dry_run: false")
 
     everything = site.json("restore", backup, "--prefix=", "--allow-all")
-    assert everything == {"restored": 0, "overwritten": 0, "kept": 1502, "skipped": 2}
+    assert everything == {"restored": 0, "overwritten": 0, "kept": 1502, "deleted": 0, "skipped": 2}
     assert site.json("restore", backup, "--prefix=users/", "--overwrite")["overwritten"] == 1
     assert db.get("users/1") == b"old"
     db.delete_prefix("orders/")
     backup.write_bytes(backup.read_bytes()[:-5])
     assert "Corruption" in site.attempt("restore", backup, "--prefix=orders/").stderr
     assert db.count("orders/") == 0
+
+
+def test_going_back_to_an_earlier_state(site, runbook, tmp_path):
+    site.start(3)
+    db, backup = site.connect(), tmp_path / "daily.dkv"
+    orders = {f"orders/{n}".encode(): b"good" for n in range(1500)}
+    db.put_many(orders)
+    site.cli("backup", backup)
+    db.put_many({"orders/7": "bad", "orders/new": "bad", "users/1": "newer"})
+    steps, file = runbook("Going back to an earlier state"), {"/backups/daily.dkv": backup}
+
+    assert steps.step("scan", file).count("good") == 5
+    steps.step("restore", file)
+    assert db.get("orders/7") == b"bad"
+    steps.step("restore", file)
+    assert dict(db.scan()) == orders | {b"users/1": b"newer"}
+    db.put("orders/new", "writes go on")
 
 
 def test_a_queue_over_its_quota_can_be_drained(site):

@@ -49,6 +49,7 @@ const JAVA_SECTIONS: &[(&str, &str)] = &[
     ("java_node", "DistkvNode"),
     ("java_node_statics", "DistkvNode"),
     ("java_queue", "DistkvQueue"),
+    ("java_snapshot", "DistkvSnapshot"),
     ("java_transaction", "DistkvTransaction"),
 ];
 const JAVA_PACKAGE: &str = "bindings/uniffi/kotlin/src/main/kotlin/io/distkv/java";

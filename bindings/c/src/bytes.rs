@@ -109,6 +109,32 @@ pub(crate) fn copy(from: distkv_slice, name: &'static str, limit: usize) -> Resu
     Ok(Bytes::copy_from_slice(unsafe { slice::from_raw_parts(from.data, from.len) }))
 }
 
+/// Copies the caller's array. As in [`copy`], its length is checked before the pointer is dereferenced.
+///
+/// # Errors
+/// `InvalidArgument` naming a null pointer with a length; `TooLarge`.
+pub(crate) fn copy_array<T: Copy>(
+    from: *const T,
+    count: usize,
+    name: &'static str,
+    limit: usize,
+) -> Result<Vec<T>> {
+    if count == 0 {
+        return Ok(Vec::new());
+    }
+    if count > limit {
+        return Err(Error::new(Kind::TooLarge, format!("too many {name}"))
+            .with("count", count)
+            .with("limit", limit));
+    }
+    if from.is_null() {
+        return Err(handles::null_argument(name).with("count", count));
+    }
+    // SAFETY: not null, and by contract `count` readable elements that do not change during the call. Their size
+    // is far below isize::MAX.
+    Ok(unsafe { slice::from_raw_parts(from, count) }.to_vec())
+}
+
 /// The limits of an array argument, and its names in error messages.
 pub(crate) struct ArrayLimits {
     /// The array's name, such as `keys`.
@@ -126,20 +152,7 @@ impl ArrayLimits {
     /// # Errors
     /// `InvalidArgument` naming a null pointer, to the array or in it; `TooLarge`.
     pub(crate) fn copy(&self, from: *const distkv_slice, count: usize) -> Result<Vec<Bytes>> {
-        if count == 0 {
-            return Ok(Vec::new());
-        }
-        if count > self.max_len {
-            return Err(Error::new(Kind::TooLarge, format!("too many {}", self.name))
-                .with("count", count)
-                .with("limit", self.max_len));
-        }
-        if from.is_null() {
-            return Err(handles::null_argument(self.name).with("count", count));
-        }
-        // SAFETY: not null, and by contract `count` readable slices that do not change during the call. Their size
-        // is far below isize::MAX.
-        let slices = unsafe { slice::from_raw_parts(from, count) };
+        let slices = copy_array(from, count, self.name, self.max_len)?;
         let mut remaining = self.max_total_bytes;
         let copies = slices.iter().enumerate().map(|(index, one)| {
             let copied = copy(*one, self.element_name, self.max_element_bytes)

@@ -134,6 +134,21 @@ pub extern "C" fn distkv_options_set_end(
     })
 }
 
+/// Scan: continue after this key, in the direction of the scan (copied, at most 16 KiB, empty for none). Give the
+/// last key of one page to get the next. Default: none.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_after(
+    options: *mut distkv_options,
+    after: distkv_slice,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.scan.after = bound(after, "after")?;
+        Ok(())
+    })
+}
+
 /// Scan: use descending key order. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.

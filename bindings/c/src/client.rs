@@ -84,7 +84,7 @@ fn open(
     Ok(distkv_options::for_client(options).connect(&endpoints))
 }
 
-/// Takes the result of distkv_client_open_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_open_async or distkv_client_snapshot_async. Blocks until the future is complete.
 ///
 /// @param client Receives the client, NULL on failure. Free it with distkv_client_free.
 /// @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.

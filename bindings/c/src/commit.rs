@@ -100,7 +100,7 @@ pub extern "C" fn distkv_checks_free(checks: *mut distkv_checks) {
 /// Applies all writes atomically, across partitions, if all checks hold.
 ///
 /// @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
-/// @param writes  The puts and deletes; there may be none. Read during the call only.
+/// @param writes  The puts, deletes and adds; there may be none. Read during the call only.
 /// @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
 ///                failure. Free it with distkv_answers_free. May be NULL.

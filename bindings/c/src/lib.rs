@@ -58,6 +58,10 @@ pub mod transaction;
 
 pub mod commit;
 
+pub mod snapshot;
+
+pub mod key_parts;
+
 pub mod ttl;
 
 pub mod lease;

@@ -239,6 +239,26 @@ pub extern "C" fn distkv_batch_delete(
     })
 }
 
+/// Appends an addition to a key's integer, as by distkv_transaction_add. Such a batch needs distkv_client_commit,
+/// whose result for it is that of a put.
+///
+/// @param key 1 byte to 16 KiB. Copied.
+/// @param by  May be negative.
+/// @return As distkv_batch_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_batch_add(
+    batch: *mut distkv_batch,
+    key: distkv_slice,
+    by: i64,
+) -> *mut distkv_error {
+    guard::call(|| {
+        handles::with_mut(batch, "batch", |batch| {
+            let key = bytes::copy(key, "key", KEY_BYTES)?;
+            batch.add(Change::Add { key, by }, Expiry::Never)
+        })
+    })
+}
+
 /// Frees a batch. NULL does nothing. No other thread may be using it.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {

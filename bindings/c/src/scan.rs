@@ -37,8 +37,8 @@ struct Page {
 /// A key that exists throughout the scan is returned exactly once, despite concurrent writes. Does not block:
 /// nothing is read before the first distkv_scan_next.
 ///
-/// @param options The scan's settings (prefix, start, end, reverse, limit, keys_only; consistency, prefer;
-///                timeout, which applies to each distkv_scan_next), NULL for all keys. Read during the call
+/// @param options The scan's settings (prefix, start, end, after, reverse, limit, keys_only; consistency,
+///                prefer; timeout, which applies to each distkv_scan_next), NULL for all keys. Read during the call
 ///                only.
 /// @param scan    Receives the scan, NULL on failure. Free it with distkv_scan_free, before or after the client;
 ///                once that is closed, distkv_scan_next returns DISTKV_CLOSED as soon as it needs another page.

@@ -195,8 +195,8 @@ fn values(found: Vec<Option<Bytes>>) -> distkv_answers {
 /// Reads a whole key range in a transaction. The commit conflicts if a key in the part that was read has been
 /// added, changed or deleted since.
 ///
-/// @param options The scan's settings (prefix, start, end, reverse, limit, keys_only), NULL for all keys. Read
-///                during the call only.
+/// @param options The scan's settings (prefix, start, end, after, reverse, limit, keys_only), NULL for all keys.
+///                Read during the call only.
 /// @param answers Receives all pairs, in order, NULL on failure. distkv_answers_key and distkv_answers_value read
 ///                them; revisions are 0. Free it with distkv_answers_free.
 /// @return As distkv_transaction_get.
@@ -263,6 +263,22 @@ pub extern "C" fn distkv_transaction_delete(
     key: distkv_slice,
 ) -> *mut distkv_error {
     write(transaction, |attempt| attempt.delete(bytes::copy(key, "key", KEY_BYTES)?))
+}
+
+/// Adds to a key's integer at the commit, without reading it, so transactions that only add to a key do not
+/// conflict. An absent key counts as 0, and the key keeps its TTL or lease. The commit returns
+/// DISTKV_INVALID_ARGUMENT if the value is no integer or the sum overflows. Does not block.
+///
+/// @param key 1 byte to 16 KiB. Copied.
+/// @param by  May be negative.
+/// @return As distkv_transaction_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_add(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    by: i64,
+) -> *mut distkv_error {
+    write(transaction, |attempt| attempt.add(bytes::copy(key, "key", KEY_BYTES)?, by))
 }
 
 /// Buffers a write. If that fails, so does the commit.

@@ -29,7 +29,7 @@ pub struct Db(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) store: Store,
-    /// For an additional client of a node: the handle that keeps the node running.
+    /// For an additional client of a node, or a snapshot: the handle that keeps the node running.
     pub(crate) owner: Option<Db>,
     process: Process,
 }

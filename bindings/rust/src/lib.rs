@@ -77,6 +77,7 @@ mod multi_key;
 mod node;
 mod queue;
 mod scan;
+mod snapshot;
 mod transaction;
 mod value;
 mod watch;
@@ -93,8 +94,9 @@ pub use json::{FromJson, Json};
 #[doc(no_inline)]
 pub use kvcore::api as raw;
 pub use kvcore::api::{
-    Bytes, Changed, Consistency, DeadJob, Entry, Error, Event, Fence, Kind, LeaseId, Pair, Prefer,
-    QueueInfo, QueueStats, Reason, Result, Revision, SettingValue, Ttl, VERSION,
+    Bytes, Changed, Consistency, DeadJob, Entry, Error, Event, Fence, KeyPart, Kind, LeaseId, Pair,
+    Prefer, QueueInfo, QueueStats, Reason, Result, Revision, SettingValue, Ttl, VERSION, key,
+    key_parts,
 };
 pub use lease::Lease;
 pub use lock::Lock;
@@ -102,6 +104,7 @@ pub use multi_key::Write;
 pub use node::Node;
 pub use queue::{Job, Queue};
 pub use scan::Scan;
+pub use snapshot::Snapshot;
 pub use transaction::Transaction;
 pub use value::IntoValue;
 pub use watch::Watch;

@@ -18,27 +18,39 @@ use crate::value::{IntoValue, copy};
 #[must_use = "a write does nothing until it is given to `commit` or `batch`"]
 pub struct Write {
     key: Bytes,
-    value: Option<Result<Bytes>>,
+    action: Action,
     expiry: ExpiryOptions,
+}
+
+enum Action {
+    Put(Result<Bytes>),
+    Delete,
+    Add(i64),
 }
 
 impl Write {
     /// Sets the value of a key.
     pub fn put(key: impl AsRef<[u8]>, value: impl IntoValue) -> Write {
-        Write { value: Some(value.into_value()), ..Write::delete(key) }
+        Write { action: Action::Put(value.into_value()), ..Write::delete(key) }
     }
 
     /// Deletes a key.
     pub fn delete(key: impl AsRef<[u8]>) -> Write {
-        Write { key: copy(key), value: None, expiry: ExpiryOptions::default() }
+        Write { key: copy(key), action: Action::Delete, expiry: ExpiryOptions::default() }
+    }
+
+    /// For a commit: adds to an integer, as [`Transaction::add`](crate::Transaction::add) does.
+    pub fn add(key: impl AsRef<[u8]>, by: i64) -> Write {
+        Write { action: Action::Add(by), ..Write::delete(key) }
     }
 
     expiry_options!(self.expiry);
 
     fn resolve(self) -> Result<(Change, Expiry)> {
-        let change = match self.value.transpose()? {
-            Some(value) => Change::Put { key: self.key, value },
-            None => Change::Delete { key: self.key },
+        let change = match self.action {
+            Action::Put(value) => Change::Put { key: self.key, value: value? },
+            Action::Delete => Change::Delete { key: self.key },
+            Action::Add(by) => Change::Add { key: self.key, by },
         };
         Ok((change, self.expiry.resolve()?))
     }

@@ -16,7 +16,7 @@ use crate::value::copy;
 
 /// The keys of a range in order: a [`Stream`], and in blocking code an iterator. It ends after an error.
 ///
-/// It reads a page at a time, so it is not a snapshot. A key that exists throughout is returned exactly once.
+/// It reads a page at a time, so only that of a [`Snapshot`](crate::Snapshot) is of one instant. A key that exists throughout is returned exactly once.
 ///
 /// ```
 /// # #[tokio::main] async fn main() -> distkv::Result<()> {

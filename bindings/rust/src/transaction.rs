@@ -130,10 +130,17 @@ impl Transaction {
         Pending(self.write(|tx, ()| tx.delete(key)))
     }
 
-    /// As [`Db::increment`], but concurrent increments conflict.
+    /// As [`Db::increment`], but concurrent increments conflict. Use [`add`](Transaction::add) unless you need the sum.
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> TxIncrement {
         let key = copy(key);
         TxIncrement(self.call(move |tx, ttl| run(tx.increment(key, by, ttl))))
+    }
+
+    /// Adds to an integer at the commit, without reading it. Transactions that only add to a key do not conflict. An absent
+    /// key counts as 0, and the key keeps its TTL or lease.
+    pub fn add(&self, key: impl AsRef<[u8]>, by: i64) -> Pending<()> {
+        let key = copy(key);
+        Pending(self.write(move |tx, ()| tx.add(key, by)))
     }
 
     /// Makes the commit fail with [`Conflict`](crate::Kind::Conflict), without a retry, unless this

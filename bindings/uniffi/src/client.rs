@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::ptr;
 use std::sync::Arc;
 
-use kvcore::api::{Client, Node};
+use kvcore::api::{CallOptions, Client, Node};
 
 use crate::call::{Cancel, call, guard};
 use crate::error::CallError;
+use crate::number::optional_time;
 use crate::options::{ClientOptions, store_config};
 
 /// A thread-safe client of an in-process node or a remote cluster.
@@ -63,6 +64,21 @@ impl ClientHandle {
     ) -> Result<ClientHandle, CallError> {
         let open = || store_config(data_dir, settings).map(Client::open_shared);
         Ok(ClientHandle { client: call(cancel, open).await?, node: None, owns_node: false })
+    }
+
+    /// A client that reads the state of all keys at one instant during this call.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn snapshot(
+        &self,
+        timeout_ms: Option<i64>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Arc<ClientHandle>, CallError> {
+        let take = || {
+            let timeout = optional_time("timeout", timeout_ms)?;
+            Ok(self.client.snapshot(CallOptions { timeout, ..CallOptions::default() }))
+        };
+        let client = call(cancel, take).await?;
+        Ok(Arc::new(ClientHandle { client, node: self.node.clone(), owns_node: false }))
     }
 
     /// The timeout of calls that have none of their own, rounded up.

@@ -22,6 +22,7 @@ mod direct;
 mod error;
 mod expiry;
 mod job;
+mod key_parts;
 mod keys;
 mod lease;
 mod lock;

@@ -21,6 +21,13 @@ pub enum Change {
         /// The key.
         key: Vec<u8>,
     },
+    /// In a commit: adds to a key's integer.
+    Add {
+        /// The key.
+        key: Vec<u8>,
+        /// May be negative.
+        amount: i64,
+    },
 }
 
 impl From<Change> for api::Change {
@@ -28,6 +35,7 @@ impl From<Change> for api::Change {
         match change {
             Change::Put { key, value } => api::Change::Put { key: key.into(), value: value.into() },
             Change::Delete { key } => api::Change::Delete { key: key.into() },
+            Change::Add { key, amount } => api::Change::Add { key: key.into(), by: amount },
         }
     }
 }

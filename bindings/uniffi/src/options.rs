@@ -312,6 +312,9 @@ pub struct ScanOptions {
     /// The replicas that serve the scan. None: the leaders.
     #[uniffi(default = None)]
     pub prefer: Option<Prefer>,
+    /// Continue after this key, in the direction of the scan.
+    #[uniffi(default = None)]
+    pub after: Option<Vec<u8>>,
 }
 
 impl ScanOptions {
@@ -321,6 +324,7 @@ impl ScanOptions {
     /// `InvalidArgument` for a negative number.
     pub(crate) fn options(self) -> Result<api::ScanOptions> {
         Ok(api::ScanOptions {
+            after: self.after.map(Into::into),
             prefix: self.prefix.map(Into::into),
             start: self.start.map(Into::into),
             end: self.end.map(Into::into),

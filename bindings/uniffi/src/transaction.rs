@@ -138,6 +138,11 @@ impl TransactionHandle {
         call(cancel, || Ok(self.0.increment(key.into(), by, self.convert_or_fail(ttl)?))).await
     }
 
+    /// Buffers an addition to an integer.
+    pub fn add(&self, key: Vec<u8>, amount: i64) -> Result<(), CallError> {
+        Ok(guard(|| self.0.add(key.into(), amount))?)
+    }
+
     /// Makes the commit depend on a lock.
     pub fn fence(&self, fence: Fence) -> Result<(), CallError> {
         Ok(guard(|| self.0.fence(self.convert_or_fail(fence)?))?)

@@ -125,9 +125,8 @@ enum Command {
     ///
     /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE with CR escaped as \x0d.
     ///
-    /// A dump is not a point-in-time
-    /// snapshot: it may or may not include concurrent writes. Transient errors are retried for a minute. An
-    /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
+    /// A dump reads a snapshot, so it has every transaction whole or not at all. Transient errors are retried for a minute.
+    /// An interrupted dump leaves FILE.part, and --resume --no-snapshot continues after its last complete line.
     ///
     /// A key with a TTL or a lease is written with its remaining time, as ttl_ms.
     Dump(data::dump::Dump),
@@ -157,6 +156,9 @@ enum Command {
     /// With --prefix, the keys are put into the cluster at --endpoints while it is in use, with new revisions. Keys
     /// that exist are kept unless --overwrite is given, and none is deleted. The backup's key group rules for the prefix
     /// are declared first. It can be repeated after an error.
+    ///
+    /// With --replace, the prefix or the whole store becomes exactly as it was, apart from locks, elections, queues and
+    /// leased keys. It refuses other writes until that is done, so after an error it must be repeated.
     ///
     /// --prefix _queues/NAME/ restores that one queue, so jobs that were done since the backup run again. Any other
     /// prefix skips the keys of queues.

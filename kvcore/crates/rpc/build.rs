@@ -7,13 +7,14 @@ use std::path::Path;
 use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind};
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "distkv/v1/backup.proto",
     "distkv/v1/kv.proto",
     "distkv/v1/coordination.proto",
     "distkv/v1/queues.proto",
     "distkv/v1/cluster.proto",
     "distkv/v1/key_groups.proto",
+    "distkv/v1/snapshots.proto",
     "distkv/v1/execute.proto",
     "distkv/v1/operate.proto",
     "distkv/v1/peer.proto",
@@ -36,6 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         // By far the largest reply, and a rare one: inline, it would set the size of every frame.
         .boxed(".distkv.v1.Reply.body.pong")
+        .boxed(".distkv.v1.Execute.snapshot")
         .codec_path("crate::grpc::decode::BoundedCodec")
         .build_transport(false)
         .emit_rerun_if_changed(false)

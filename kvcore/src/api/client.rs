@@ -52,6 +52,8 @@ struct Inner {
     /// For a shared store: the thread that hosts the node or stands by.
     participant: Mutex<Option<Participant>>,
     drainer: Option<Arc<Drainer>>,
+    /// For a snapshot: the client that it was taken from, until the snapshot is closed.
+    parent: Option<Mutex<Option<Client>>>,
 }
 
 /// How a thin client was opened.
@@ -114,6 +116,7 @@ impl Client {
             runtime: Mutex::new(Some(runtime)),
             drainer: participant.as_ref().map(|participant| participant.drainer.clone()),
             participant: Mutex::new(participant),
+            parent: None,
         }))
     }
 
@@ -130,6 +133,7 @@ impl Client {
     /// A client of an in-process node. It is closed with the node.
     pub(super) fn in_process(
         client: kvcore_client::AsyncClient,
+        timeout: Duration,
         handle: Handle,
         local_reads: bool,
         node_closed: watch::Receiver<bool>,
@@ -137,7 +141,7 @@ impl Client {
     ) -> Client {
         Client(Arc::new(Inner {
             client,
-            timeout: ClientOptions::default().timeout,
+            timeout,
             local_reads,
             closed: watch::Sender::new(false),
             node_closed: Some(node_closed),
@@ -147,7 +151,38 @@ impl Client {
             runtime: Mutex::new(None),
             participant: Mutex::new(None),
             drainer: Some(drainer),
+            parent: None,
         }))
+    }
+
+    /// Returns a client that reads the state of all keys at one instant during this call. Its gets, scans and counts see every
+    /// transaction whole or not at all, and hold no lock. It refuses writes, and ignores consistency levels.
+    ///
+    /// The nodes keep the values that are replaced meanwhile on disk, so [`close`](Client::close) it after its use. It also
+    /// ends with this client, after 10 minutes without a read, and if a node that holds a part of it stops. In the last two
+    /// cases its reads fail with `Unavailable`.
+    ///
+    /// # Errors
+    /// `Unavailable` if a partition is; `Overloaded` if too many snapshots are open; `Unsupported` until an upgrade from
+    /// 0.4.0 is finalized; `Closed`, `Cancelled`.
+    pub fn snapshot(&self, options: CallOptions) -> Op<Client> {
+        let parent = self.clone();
+        self.start_unconditional(options, move |client, timeout| async move {
+            Ok(Client(Arc::new(Inner {
+                client: Box::pin(client.snapshot(timeout)).await?,
+                timeout: parent.0.timeout,
+                local_reads: false,
+                closed: watch::Sender::new(false),
+                node_closed: None,
+                handle: parent.0.handle.clone(),
+                origin: None,
+                generation: parent.0.generation,
+                runtime: Mutex::new(None),
+                participant: Mutex::new(None),
+                drainer: None,
+                parent: Some(Mutex::new(Some(parent))),
+            })))
+        })
     }
 
     /// Moves the replicas and the vote of this client's ephemeral node to other members, and waits up to `drain_timeout`
@@ -291,12 +326,20 @@ impl Client {
         self.0.origin.as_deref()
     }
 
+    pub(super) fn is_snapshot(&self) -> bool {
+        self.0.parent.is_some()
+    }
+
     pub(super) fn is_forked(&self) -> bool {
         fork::check(self.0.generation).is_err()
     }
 
     fn check_open(&self) -> Result<()> {
         fork::check(self.0.generation)?;
+        if let Some(parent) = &self.0.parent {
+            let closed = || Error::new(Kind::Closed, "the snapshot is closed");
+            return parent.lock().as_ref().ok_or_else(closed)?.check_open();
+        }
         if *self.0.closed.borrow() {
             return Err(Error::new(Kind::Closed, "the client is closed"));
         }
@@ -331,6 +374,13 @@ impl Inner {
     fn close(&self) -> Result<()> {
         // In a forked child, the connections and threads belong to the parent.
         if fork::check(self.generation).is_err() || self.closed.send_replace(true) {
+            return Ok(());
+        }
+        if let Some(parent) = &self.parent {
+            self.client.close();
+            // Not under the lock, because it may be the last handle.
+            let parent = parent.lock().take();
+            drop(parent);
             return Ok(());
         }
         let client = self.client.clone();

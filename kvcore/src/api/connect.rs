@@ -12,7 +12,7 @@ use super::config::settings::Settings;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
 use super::process::system;
-use super::shared;
+use super::shared::{self, Opener};
 
 impl Client {
     /// Connects a thin client to a [`Location`], whose settings override `options`. A cluster is reached through any of the
@@ -26,7 +26,7 @@ impl Client {
     pub fn connect(location: &str, options: ClientOptions) -> Op<Client> {
         let mut settings = Settings::default();
         settings.client = options;
-        start(location, settings).unwrap_or_else(|error| Op::ready(Err(error)))
+        start(location, settings, Opener::Program).unwrap_or_else(|error| Op::ready(Err(error)))
     }
 }
 
@@ -39,16 +39,27 @@ impl Settings {
         self.store_config().map_or_else(|error| Op::ready(Err(error)), Client::open_shared)
     }
 
-    /// Connects a client with these settings.
+    /// Connects a client with these settings. For a directory they may include those of a node.
     ///
     /// # Errors
     /// As [`Client::connect`].
     pub fn connect(&self, endpoints: &str) -> Op<Client> {
-        Client::connect(endpoints, self.client_options())
+        self.connect_as(endpoints, Opener::Program)
+    }
+
+    /// As [`connect`](Settings::connect), in the worker of a process pool that was handed its parent's client.
+    #[doc(hidden)]
+    pub fn connect_child(&self, endpoints: &str) -> Op<Client> {
+        self.connect_as(endpoints, Opener::Child)
+    }
+
+    fn connect_as(&self, endpoints: &str, opener: Opener) -> Op<Client> {
+        start(endpoints, self.for_both_scopes(), opener)
+            .unwrap_or_else(|error| Op::ready(Err(error)))
     }
 }
 
-fn start(location: &str, mut settings: Settings) -> Result<Op<Client>> {
+fn start(location: &str, mut settings: Settings, opener: Opener) -> Result<Op<Client>> {
     let location = Location::parse(location)?;
     location.apply(&mut settings)?;
     settings.client.limits.validate()?;
@@ -57,7 +68,9 @@ fn start(location: &str, mut settings: Settings) -> Result<Op<Client>> {
         Address::Directory(_) if settings.client.token.is_some() => Err(Error::invalid_argument(
             "a directory is opened with full access and takes no token; remove it, or connect to an address",
         )),
-        Address::Directory(_) => Ok(shared::open(settings.store_config()?, settings.client)),
+        Address::Directory(_) => {
+            Ok(shared::open(settings.store_config()?, settings.client, opener))
+        }
     }
 }
 

@@ -43,7 +43,9 @@ mod store;
 pub use admin::backup::is_archived;
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
-pub use admin::backup::{backup_origin, create_archive, restore, verify_backup};
+pub use admin::backup::{
+    backup_origin, create_archive, read_backup, restore, verify_backup, verify_backup_at,
+};
 pub use client::{Changed, Client, Entry};
 pub use config::client_options::ClientOptions;
 #[doc(hidden)]
@@ -77,11 +79,11 @@ pub use process::logs::{LogLevel, LogRecord, Logs};
 pub use store::Store;
 
 pub use bytes::Bytes;
-pub use kvcore_archive::CreatedArchive;
 pub use kvcore_archive::backup::{
     BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, RestoreOptions,
     Source,
 };
+pub use kvcore_archive::{CreatedArchive, Excerpt, SavedPair};
 #[doc(hidden)]
 pub use kvcore_client::Misuse;
 pub use kvcore_client::{DeadJob, QueueInfo};
@@ -121,8 +123,8 @@ pub use kvcore_types::limits;
 pub use kvcore_types::queue::{DEDUP_WINDOW, QueueStats};
 pub use kvcore_types::transaction::Check;
 pub use kvcore_types::{
-    Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Reason, Result,
-    Revision,
+    Change, ClusterId, Consistency, Error, KeyPart, Kind, Limits, NodeId, PartitionId, Reason,
+    Result, Revision, key, key_parts,
 };
 
 /// The version of this library.

@@ -209,6 +209,12 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn client(&self) -> Result<Client> {
+        self.client_with_timeout(crate::api::ClientOptions::default().timeout)
+    }
+
+    /// As [`client`](Node::client), with the timeout of calls that do not set one.
+    #[doc(hidden)]
+    pub fn client_with_timeout(&self, timeout: std::time::Duration) -> Result<Client> {
         let inner = &self.0;
         fork::check(inner.generation)?;
         if *inner.closed.borrow() {
@@ -221,6 +227,7 @@ impl Node {
         }
         Ok(Client::in_process(
             client,
+            timeout,
             inner.handle.clone(),
             inner.clients.has_local_reads(),
             closed,

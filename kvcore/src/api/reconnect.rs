@@ -31,6 +31,12 @@ impl Client {
         if !self.is_forked() {
             return Ok(self.clone());
         }
+        if self.is_snapshot() {
+            return Err(Error::new(
+                Kind::Forked,
+                "the snapshot was taken before a fork; take a new one in the child",
+            ));
+        }
         let Some(Origin { target, options, connection }) = self.origin() else {
             return Err(Error::new(
                 Kind::Forked,

@@ -45,17 +45,26 @@ impl Client {
     /// answer within `start_timeout`; otherwise as [`Node::start`](super::Node::start).
     pub fn open_shared(options: NodeConfig) -> Op<Client> {
         let limits = options.limits.clone();
-        open(options, ClientOptions { limits, ..ClientOptions::default() })
+        open(options, ClientOptions { limits, ..ClientOptions::default() }, Opener::Program)
     }
 }
 
+/// Which process opens a store.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Opener {
+    Program,
+    /// One that was handed its parent's client. A drain does not wait for it to stop, because only the parent is signalled.
+    Child,
+}
+
 /// [`Client::open_shared`], with options for the client.
-pub(super) fn open(mut options: NodeConfig, client: ClientOptions) -> Op<Client> {
+pub(super) fn open(mut options: NodeConfig, client: ClientOptions, opener: Opener) -> Op<Client> {
     if options.data_dir.is_none() {
         return Op::ready(Err(Error::invalid_argument("a shared store needs a data directory")));
     }
-    let started = prepare(&mut options)
-        .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone(), false)?)));
+    let started = prepare(&mut options).and_then(|()| {
+        Ok((Runtime::shared()?, start_participant(options.clone(), opener == Opener::Child)?))
+    });
     let (runtime, (participant, hosts, waiting)) = match started {
         Ok(started) => started,
         Err(error) => return Op::ready(Err(error)),

@@ -105,6 +105,7 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
                     key: "k".into(),
                     consistency: Consistency::Stale.into(),
                     nearest: true,
+                    ..GetRequest::default()
                 };
                 KvClient::new(cluster.connect(0, login).channel)
                     .get(request)

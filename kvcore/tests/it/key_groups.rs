@@ -118,9 +118,11 @@ fn a_retry_after_the_declaration_is_not_applied_again() {
         block_on(async {
             let mut kv =
                 KvClient::new(Channel::from_shared(address.clone()).unwrap().connect_lazy());
-            let changes = keys("user/7/", 10)
-                .into_iter()
-                .map(|key| BatchChange { key, value: Some("v".into()) });
+            let changes = keys("user/7/", 10).into_iter().map(|key| BatchChange {
+                key,
+                value: Some("v".into()),
+                add: None,
+            });
             let batch = kv
                 .batch(BatchRequest {
                     changes: changes.collect(),

@@ -38,6 +38,7 @@ mod replica_ids;
 #[cfg(target_os = "linux")]
 mod running_as_root;
 mod shared_directory;
+mod snapshots_service;
 mod splits;
 mod tls_cluster;
 mod transaction_crashes;

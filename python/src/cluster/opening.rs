@@ -1,6 +1,6 @@
 //! `distkv.connect` and `distkv.open`, and the asyncio variants of these and of the node's methods.
 
-use kvcore::api;
+use kvcore::api::{self, ClientOptions};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -8,7 +8,7 @@ use pyo3::types::PyDict;
 use crate::client::Client;
 use crate::cluster::node::Node;
 use crate::connection::Connection;
-use crate::convert::settings::{client_settings, node_config, prepare_location, store_config};
+use crate::convert::settings::{MEMORY, connect_settings, node_config, store_config};
 use crate::convert::{self, argument};
 use crate::runtime::bridge::Bridges;
 use crate::runtime::errors::{guard, raise};
@@ -19,13 +19,17 @@ use crate::runtime::wait::wait;
 ///
 /// endpoints: `HOST:PORT` of members, as a list or separated by commas. Or a URL, whose settings override
 ///     the keywords: `distkv://HOST:PORT,HOST:PORT?tls_dir=DIR`. Or a directory, which is opened as a shared
-///     store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`.
+///     store: a `pathlib.Path`, or text that starts with `/`, `./`, `../` or `~/`. Or `:memory:`, for a new and
+///     empty store that ends with the client, as in a test.
 /// timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
 /// secret, secret_file: the cluster's secret, or a file with it; enables TLS, and gives full access.
 /// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
 /// tls_ca, tls_cert, tls_key: the same files, one by one.
 /// token: a user's token, in place of a certificate; needs TLS.
 /// cluster_name: refuse a cluster that has another name.
+///
+/// A directory and `:memory:` also take the keywords of `Node`. Any other client can be passed to a process pool,
+/// unless it has a secret or a token as text: each process then connects once.
 ///
 ///     >>> with distkv.Node() as node, distkv.connect(node.address) as db:
 ///     ...     db.get("greeting")
@@ -38,11 +42,30 @@ pub fn connect(
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
-        let settings = client_settings(py, timeout, settings)?;
-        prepare_location(py, &endpoints)?;
+        let parsed = connect_settings(py, &endpoints, timeout, settings)?;
         let _source = logs::start(py)?;
-        let client = wait(py, || settings.connect(&endpoints))?;
-        Ok(Client::new(Connection::remote(client)))
+        if endpoints == MEMORY {
+            let config = memory_config(py, &parsed)?;
+            let node = wait(py, || api::Node::start(config))?;
+            return embedded_client(py, node, &parsed.client_options());
+        }
+        let origin = py
+            .import("distkv._pickling")?
+            .call_method1("origin", (&endpoints, timeout, settings))?;
+        let client = wait(py, || parsed.connect(&endpoints))?;
+        Ok(Client::new(Connection::remote(client)).with_origin(origin.unbind()))
+    })
+}
+
+/// `connect` for an unpickled client, with the fields of its `origin`.
+#[pyfunction]
+pub fn connect_child(py: Python<'_>, origin: &Bound<'_, PyAny>) -> PyResult<Client> {
+    guard(py, || {
+        let (endpoints, timeout, settings): (String, f64, Bound<'_, PyDict>) = origin.extract()?;
+        let parsed = connect_settings(py, &endpoints, timeout, Some(&settings))?;
+        let _source = logs::start(py)?;
+        let client = wait(py, || parsed.connect_child(&endpoints))?;
+        Ok(Client::new(Connection::remote(client)).with_origin(origin.clone().unbind()))
     })
 }
 
@@ -74,8 +97,13 @@ pub fn open(
             return Ok(Client::new(Connection::remote(client)));
         }
         let node = wait(py, || api::Node::start(config))?;
-        embedded_client(py, node)
+        embedded_client(py, node, &ClientOptions::default())
     })
+}
+
+fn memory_config(py: Python<'_>, settings: &api::Settings) -> PyResult<api::NodeConfig> {
+    let mut settings = settings.clone();
+    raise(py, settings.set("in_memory", true).and_then(|()| settings.node_config()))
 }
 
 fn remote_client(py: Python<'_>, client: api::Client) -> PyResult<Py<PyAny>> {
@@ -83,8 +111,10 @@ fn remote_client(py: Python<'_>, client: api::Client) -> PyResult<Py<PyAny>> {
 }
 
 /// Creates a client that owns the node.
-fn embedded_client(py: Python<'_>, node: api::Node) -> PyResult<Client> {
-    let connection = py.detach(|| node.client().map(|client| Connection::embedded(client, node)));
+fn embedded_client(py: Python<'_>, node: api::Node, options: &ClientOptions) -> PyResult<Client> {
+    let connection = py.detach(|| {
+        node.client_with_timeout(options.timeout).map(|client| Connection::embedded(client, node))
+    });
     Ok(Client::new(raise(py, connection)?))
 }
 
@@ -100,7 +130,7 @@ impl Awaited {
         &self,
         py: Python<'py>,
         start: impl FnOnce() -> api::Op<T> + Send,
-        to_py: fn(Python<'_>, T) -> PyResult<Py<PyAny>>,
+        to_py: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
         let source = logs::start(py)?;
         self.0.begin(py, start, move |py, result| {
@@ -126,8 +156,15 @@ impl Awaited {
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let settings = client_settings(py, timeout, settings)?;
-            prepare_location(py, &endpoints)?;
+            let settings = connect_settings(py, &endpoints, timeout, settings)?;
+            if endpoints == MEMORY {
+                let config = memory_config(py, &settings)?;
+                let options = settings.client_options();
+                let to_py = move |py: Python<'_>, node| {
+                    embedded_client(py, node, &options)?.into_py_any(py)
+                };
+                return self.begin_with_logs(py, || api::Node::start(config), to_py);
+            }
             let start = || settings.connect(&endpoints);
             self.begin_with_logs(py, start, remote_client)
         })
@@ -148,7 +185,9 @@ impl Awaited {
                 return self.begin_with_logs(py, start, remote_client);
             }
             let start = || api::Node::start(config);
-            self.begin_with_logs(py, start, |py, node| embedded_client(py, node)?.into_py_any(py))
+            self.begin_with_logs(py, start, |py, node| {
+                embedded_client(py, node, &ClientOptions::default())?.into_py_any(py)
+            })
         })
     }
 

@@ -51,7 +51,7 @@ pub(crate) use by_type;
 by_type! {
     by by_partition consistency copy data_dir if_absent if_revision initial keep_ttl keys_only label limit
     manual_renewal mark_synced max_attempts partitions path prefer replication_factor reverse revision
-    revision_floor keep_tokens shared
+    revision_floor revisions keep_tokens shared
 }
 
 fn optional<T>(

@@ -51,6 +51,10 @@ pub fn store_config(
     keywords: Keywords<'_, '_>,
 ) -> PyResult<NodeConfig> {
     let mut settings = parse(py, "open", SettingScope::Node, keywords)?;
+    if path.0.as_os_str() == MEMORY {
+        let message = "open takes a directory; use connect(\":memory:\") for a store in memory, or \"./:memory:\" for a directory with that name";
+        raise(py, Err::<(), _>(kvcore::api::Error::invalid_argument(message)))?;
+    }
     raise(py, settings.set("data_dir", path.0))?;
     drained_on_sigterm(py, raise(py, settings.store_config())?)
 }
@@ -68,34 +72,33 @@ fn prepare_ephemeral(py: Python<'_>) -> PyResult<()> {
     raise(py, crate::runtime::sigterm::before_open())
 }
 
-/// Makes SIGTERM drain the node of a location, if that is ephemeral.
-///
-/// # Errors
-/// Those of the `signal` module.
-pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
-    if is_ephemeral(location) {
-        prepare_ephemeral(py)?;
-    }
-    Ok(())
-}
-
 /// Whether opening the location starts an ephemeral node.
 #[pyfunction]
 pub fn is_ephemeral(location: &str) -> bool {
     Location::parse(location).is_ok_and(|location| location.is_ephemeral())
 }
 
-/// Builds a client's settings.
+/// The location of a new store in this process's memory.
+pub const MEMORY: &str = ":memory:";
+
+/// Builds the settings of `connect`. A directory and [`MEMORY`] take those of a node too. It makes SIGTERM drain an ephemeral one.
 ///
 /// # Errors
-/// As [`node_config`].
-pub fn client_settings(
+/// As [`node_config`]; those of the `signal` module.
+pub fn connect_settings(
     py: Python<'_>,
+    location: &str,
     timeout: f64,
     keywords: Keywords<'_, '_>,
 ) -> PyResult<Settings> {
-    let mut settings = parse(py, "connect", SettingScope::Client, keywords)?;
+    let has_node =
+        location == MEMORY || Location::parse(location).is_ok_and(|parsed| parsed.is_directory());
+    let scope = if has_node { SettingScope::Both } else { SettingScope::Client };
+    let mut settings = parse(py, "connect", scope, keywords)?;
     raise(py, settings.set("timeout", convert::seconds(py, "timeout", timeout)?))?;
+    if has_node && (is_ephemeral(location) || settings.may_be_ephemeral()) {
+        prepare_ephemeral(py)?;
+    }
     Ok(settings)
 }
 

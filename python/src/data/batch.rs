@@ -14,7 +14,8 @@ impl Client {
     /// Reads an iterable of keys in one call. Returns a dict from each key, as bytes and in the order given, to
     /// its value, or None if it is absent. The keys are read at one instant, unless the read is stale;
     /// with `by_partition`, only those of one partition are (see `batch`). The limits are 10,000
-    /// keys and 256 MiB of values. `consistency` and `prefer` are as for `get`.
+    /// keys and 256 MiB of values. `consistency` and `prefer` are as for `get`. With `revisions`, the dict has an
+    /// `Entry` in place of each value.
     ///
     ///     >>> db["a"] = "1"
     ///     >>> db.get_many(["a", "b"])
@@ -22,11 +23,15 @@ impl Client {
     ///
     /// If some keys fail `by_partition`, the first failure in input order is raised. Its `answers` is that dict, with an
     /// exception in place of each value that could not be read.
-    #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", by_partition=false, timeout=None))]
+    #[pyo3(signature = (
+        keys, *, revisions=false, consistency="linearizable", prefer="leader", by_partition=false, timeout=None
+    ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn get_many<'py>(
         &self,
         py: Python<'py>,
         keys: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::revisions)] revisions: bool,
         #[pyo3(from_py_with = argument::consistency)] consistency: &str,
         #[pyo3(from_py_with = argument::prefer)] prefer: &str,
         #[pyo3(from_py_with = argument::by_partition)] by_partition: bool,
@@ -44,6 +49,7 @@ impl Client {
                 },
                 move |py, results| {
                     let results = many::by_key(py, &keys, results, |entry| match entry {
+                        Some(entry) if revisions => convert::entry(py, &entry),
                         Some(entry) => Ok(PyBytes::new(py, &entry.value).into_any()),
                         None => Ok(py.None().into_bound(py)),
                     });

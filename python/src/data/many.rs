@@ -50,7 +50,7 @@ pub fn changes(arg: &Bound<'_, PyAny>) -> PyResult<Vec<Change>> {
     argument::items("changes", arg, change)
 }
 
-/// The writes of a commit: changes, of which a put may have a dict with `ttl` or `lease` as a fourth item.
+/// The writes of a commit: adds, and changes, of which a put may have a dict with `ttl` or `lease` as a fourth item.
 ///
 /// # Errors
 /// As [`changes`] and [`expiry::from_dict`].
@@ -60,6 +60,12 @@ pub fn writes(arg: &Bound<'_, PyAny>) -> PyResult<Vec<(Change, Expiry)>> {
 
 fn write(arg: &Bound<'_, PyAny>) -> PyResult<(Change, Expiry)> {
     let parts = parts(arg);
+    if let Some([kind, key, by]) = parts.as_deref()
+        && kind.cast::<PyString>().is_ok_and(|kind| kind == "add")
+    {
+        let add = Change::Add { key: convert::bytes("key", key)?, by: argument::by(by)? };
+        return Ok((add, Expiry::Never));
+    }
     let Some([kind, key, value, options]) = parts.as_deref() else {
         return Ok((change(arg)?, Expiry::Never));
     };
@@ -88,7 +94,7 @@ fn change(arg: &Bound<'_, PyAny>) -> PyResult<Change> {
         (kind, _) => {
             let error = Error::new(Kind::InvalidArgument, "no such change")
                 .with("change", kind)
-                .with("allowed", "put, delete");
+                .with("allowed", "put, delete, and in a commit add");
             Err(exception(arg.py(), &error))
         }
     }

@@ -7,6 +7,7 @@ mod batch;
 mod cache;
 pub mod check;
 pub mod expiry;
+pub mod key_parts;
 mod keys;
 mod many;
 mod mapping;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvcore::api::{self, Bytes, Error, Kind, Op, Pair, Result, ScanOptions};
 use parking_lot::Mutex;
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyType};
 
@@ -38,6 +39,13 @@ enum PageState {
     Exhausted,
 }
 
+/// What a scan yields for each key.
+#[derive(Clone, Copy)]
+struct Fields {
+    keys_only: bool,
+    revisions: bool,
+}
+
 /// An ordered scan of a key range, with or without values; `Client.scan` returns it.
 ///
 /// It is an iterator that reads on demand, and can be closed early or used in a `with` block. After an error or
@@ -51,24 +59,24 @@ enum PageState {
 /// Each page of a partition comes from one point-in-time view; different pages and partitions use different
 /// views. A value above 1 MiB, or above 128 KiB with 64 partitions, is fetched individually when the scan
 /// reaches it, and may be newer. A key that exists throughout the scan is returned exactly once, despite
-/// concurrent writes.
+/// concurrent writes. The scan of a `Snapshot` reads one instant.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Scan {
     /// Keeps the client open.
     client: Client,
     handle: Arc<Handle<api::Scan>>,
-    keys_only: bool,
+    fields: Fields,
     // As for a handle: these are locked only with the GIL held, and never across anything that blocks.
     buffered: Mutex<VecDeque<Pair>>,
     page: Mutex<PageState>,
 }
 
 impl Scan {
-    fn new(client: Client, scan: api::Scan, keys_only: bool) -> Scan {
+    fn new(client: Client, scan: api::Scan, fields: Fields) -> Scan {
         Scan {
             client,
             handle: Handle::new(scan),
-            keys_only,
+            fields,
             buffered: Mutex::default(),
             page: Mutex::new(PageState::NotRequested),
         }
@@ -139,7 +147,7 @@ impl Scan {
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
         guard(py, || {
             let Some(pair) = self.next(py)? else { return Ok(None) };
-            pair_to_py(py, &pair, self.keys_only).map(Some)
+            pair_to_py(py, &pair, self.fields).map(Some)
         })
     }
 
@@ -151,12 +159,12 @@ impl Scan {
             if self.client.is_blocking() {
                 return Err(exception(py, &Error::internal("a blocking scan cannot be awaited")));
             }
-            let keys_only = self.keys_only;
+            let fields = self.fields;
             self.client.run(
                 py,
                 move || scan.next(),
                 move |py, pairs| {
-                    let pairs = pairs.iter().map(|pair| pair_to_py(py, pair, keys_only));
+                    let pairs = pairs.iter().map(|pair| pair_to_py(py, pair, fields));
                     Ok(PyList::new(py, pairs.collect::<PyResult<Vec<_>>>()?)?.into_any().unbind())
                 },
             )
@@ -199,12 +207,17 @@ impl Scan {
     }
 }
 
-fn pair_to_py<'py>(py: Python<'py>, pair: &Pair, keys_only: bool) -> PyResult<Bound<'py, PyAny>> {
+fn pair_to_py<'py>(py: Python<'py>, pair: &Pair, fields: Fields) -> PyResult<Bound<'py, PyAny>> {
     let key = PyBytes::new(py, &pair.key);
-    if keys_only {
-        return Ok(key.into_any());
+    let value = || PyBytes::new(py, &pair.value);
+    match fields {
+        Fields { keys_only: true, revisions: false } => Ok(key.into_any()),
+        Fields { keys_only: true, revisions: true } => (key, pair.revision).into_bound_py_any(py),
+        Fields { keys_only: false, revisions: false } => (key, value()).into_bound_py_any(py),
+        Fields { keys_only: false, revisions: true } => {
+            (key, value(), pair.revision).into_bound_py_any(py)
+        }
     }
-    Ok((key, PyBytes::new(py, &pair.value)).into_pyobject(py)?.into_any())
 }
 
 #[pymethods]
@@ -213,9 +226,11 @@ impl Client {
     /// `end` (exclusive). It reads page by page, and nothing before iteration starts. See `Scan` for the effect of
     /// concurrent writes.
     ///
+    /// after: continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
     /// reverse: scan in descending key order.
     /// limit: the maximum number of keys. None: all.
     /// keys_only: yield only keys; values are not transferred.
+    /// revisions: yield `(key, value, revision)`, or with `keys_only`, `(key, revision)`.
     /// consistency, prefer: as for `get`, for each page.
     /// timeout: seconds that each page may take.
     ///
@@ -227,8 +242,8 @@ impl Client {
     ///     >>> next(db.scan(prefix="user/", reverse=True, limit=1, keys_only=True), None)
     ///     b'user/2'
     #[pyo3(signature = (
-        *, prefix=None, start=None, end=None, reverse=false, limit=None, keys_only=false,
-        consistency="linearizable", prefer="leader", timeout=None
+        prefix=None, *, start=None, end=None, after=None, reverse=false, limit=None, keys_only=false,
+        revisions=false, consistency="linearizable", prefer="leader", timeout=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     pub fn scan(
@@ -237,9 +252,11 @@ impl Client {
         prefix: Option<&Bound<'_, PyAny>>,
         start: Option<&Bound<'_, PyAny>>,
         end: Option<&Bound<'_, PyAny>>,
+        after: Option<&Bound<'_, PyAny>>,
         #[pyo3(from_py_with = argument::reverse)] reverse: bool,
         #[pyo3(from_py_with = argument::limit)] limit: Option<i64>,
         #[pyo3(from_py_with = argument::keys_only)] keys_only: bool,
+        #[pyo3(from_py_with = argument::revisions)] revisions: bool,
         #[pyo3(from_py_with = argument::consistency)] consistency: &str,
         #[pyo3(from_py_with = argument::prefer)] prefer: &str,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
@@ -250,6 +267,7 @@ impl Client {
                 prefix: convert::optional_bytes("prefix", prefix)?,
                 start: convert::optional_bytes("start", start)?,
                 end: convert::optional_bytes("end", end)?,
+                after: convert::optional_bytes("after", after)?,
                 reverse,
                 keys_only,
                 limit: limit.map(|limit| convert::number(py, "limit", limit)).transpose()?,
@@ -259,7 +277,7 @@ impl Client {
             };
             let connection = self.connection(py)?;
             let scan = py.detach(move || connection.client().scan(options));
-            Ok(Scan::new(self.share(), raise(py, scan)?, keys_only))
+            Ok(Scan::new(self.share(), raise(py, scan)?, Fields { keys_only, revisions }))
         })
     }
 
@@ -280,7 +298,7 @@ impl Client {
                 ScanOptions { prefix, reverse, keys_only, limit, ..ScanOptions::default() };
             let connection = self.connection(py)?;
             let scan = py.detach(move || connection.client().scan_mapping(options));
-            Ok(Scan::new(self.share(), raise(py, scan)?, keys_only))
+            Ok(Scan::new(self.share(), raise(py, scan)?, Fields { keys_only, revisions: false }))
         })
     }
 }

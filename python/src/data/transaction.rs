@@ -52,6 +52,17 @@ impl Transaction {
         self.fail_on_error(argument.py(), convert::bytes(name, argument))
     }
 
+    fn expiry(
+        &self,
+        py: Python<'_>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        lease: Option<&Bound<'_, PyAny>>,
+        keep_ttl: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<api::Expiry> {
+        let keep_ttl = self.fail_on_error(py, keep_ttl.map_or(Ok(false), argument::keep_ttl))?;
+        self.fail_on_error(py, expiry::expiry(py, ttl, lease, keep_ttl))
+    }
+
     /// Checks a converted argument of a write. If it is invalid, the other writes must not commit either.
     fn fail_on_error<T>(&self, py: Python<'_>, converted: PyResult<T>) -> PyResult<T> {
         let attempt = get(py, &self.handle)?;
@@ -81,16 +92,29 @@ fn deferred_amount(by: &Bound<'_, PyAny>) -> PyResult<PyResult<i64>> {
 
 #[pymethods]
 impl Transaction {
-    /// Returns the value of a key, or None if it is absent.
-    fn get<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    /// Returns the value of a key, or `default` if it is absent.
+    #[pyo3(signature = (key, default=None))]
+    fn get<'py>(
+        &self,
+        py: Python<'py>,
+        key: &Bound<'py, PyAny>,
+        default: Option<Py<PyAny>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
             self.call(
                 py,
                 move |attempt| attempt.get(key),
-                |py, value| object(py, value.map(|value| PyBytes::new(py, &value))),
+                |py, value| match value {
+                    Some(value) => object(py, PyBytes::new(py, &value)),
+                    None => object(py, default),
+                },
             )
         })
+    }
+
+    fn __contains__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<bool> {
+        Ok(!self.get(py, key, None)?.is_none())
     }
 
     /// Returns a dict from each key, as bytes and in the order given, to its value or None.
@@ -120,7 +144,7 @@ impl Transaction {
     /// Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys. The arguments
     /// are those of `Client.scan`. A concurrent insert into the range is a conflict.
     #[pyo3(signature = (
-        *, prefix=None, start=None, end=None, reverse=false, limit=None, keys_only=false
+        prefix=None, *, start=None, end=None, after=None, reverse=false, limit=None, keys_only=false
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn scan<'py>(
@@ -129,6 +153,7 @@ impl Transaction {
         prefix: Option<&Bound<'py, PyAny>>,
         start: Option<&Bound<'py, PyAny>>,
         end: Option<&Bound<'py, PyAny>>,
+        after: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::reverse)] reverse: bool,
         #[pyo3(from_py_with = argument::limit)] limit: Option<i64>,
         #[pyo3(from_py_with = argument::keys_only)] keys_only: bool,
@@ -138,6 +163,7 @@ impl Transaction {
                 prefix: convert::optional_bytes("prefix", prefix)?,
                 start: convert::optional_bytes("start", start)?,
                 end: convert::optional_bytes("end", end)?,
+                after: convert::optional_bytes("after", after)?,
                 reverse,
                 keys_only,
                 limit: limit.map(|limit| convert::number(py, "limit", limit)).transpose()?,
@@ -157,30 +183,77 @@ impl Transaction {
         })
     }
 
-    /// Sets the value of a key when the transaction commits. Does not block. `ttl`, `lease` and `keep_ttl` are
-    /// as for `Client.put`.
-    #[pyo3(signature = (key, value, *, ttl=None, lease=None, keep_ttl=None))]
-    fn put(
+    /// Sets the value of a key when the transaction commits. `ttl`, `lease` and `keep_ttl` are as for `Client.put`.
+    ///
+    /// if_absent: reads the key first, and raises ConflictError if it exists. Without it, the call does not block.
+    #[pyo3(signature = (key, value, *, if_absent=None, ttl=None, lease=None, keep_ttl=None))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
+    fn put<'py>(
         &self,
-        py: Python<'_>,
+        py: Python<'py>,
         key: &Bound<'_, PyAny>,
         value: &Bound<'_, PyAny>,
+        if_absent: Option<&Bound<'_, PyAny>>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        lease: Option<&Bound<'_, PyAny>>,
+        keep_ttl: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        guard(py, || {
+            let key = self.write_argument("key", key)?;
+            let value = self.write_argument("value", value)?;
+            let expiry = self.expiry(py, ttl, lease, keep_ttl)?;
+            if self.fail_on_error(py, if_absent.map_or(Ok(false), argument::if_absent))? {
+                let put =
+                    move |attempt: &api::Transaction| attempt.put_if_absent(key, value, expiry);
+                return self.call(py, put, |py, ()| Ok(py.None())).map(Some);
+            }
+            raise(py, get(py, &self.handle)?.put(key, value, expiry)).map(|()| None)
+        })
+    }
+
+    /// As `put`, for a mapping or an iterable of pairs. Does not block.
+    #[pyo3(signature = (mapping_or_pairs, *, ttl=None, lease=None, keep_ttl=None))]
+    fn put_many(
+        &self,
+        py: Python<'_>,
+        mapping_or_pairs: &Bound<'_, PyAny>,
         ttl: Option<&Bound<'_, PyAny>>,
         lease: Option<&Bound<'_, PyAny>>,
         keep_ttl: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         guard(py, || {
+            let pairs = self.fail_on_error(py, many::pairs(mapping_or_pairs))?;
+            let expiry = self.expiry(py, ttl, lease, keep_ttl)?;
+            let attempt = get(py, &self.handle)?;
+            raise(
+                py,
+                pairs.into_iter().try_for_each(|(key, value)| attempt.put(key, value, expiry)),
+            )
+        })
+    }
+
+    /// Adds to an integer when the transaction commits, without reading it. Transactions that only add to a key do not
+    /// conflict. An absent key counts as 0, and the key keeps its TTL or lease. Does not block.
+    ///
+    /// A later read of the key sees the sum, and can conflict like any read. If the value is no integer or the sum
+    /// overflows, `transact` raises InvalidArgumentError.
+    #[pyo3(signature = (key, by=Ok(1)), text_signature = "($self, key, by=1)")]
+    fn add(
+        &self,
+        py: Python<'_>,
+        key: &Bound<'_, PyAny>,
+        #[pyo3(from_py_with = deferred_amount)] by: PyResult<i64>,
+    ) -> PyResult<()> {
+        guard(py, || {
             let key = self.write_argument("key", key)?;
-            let value = self.write_argument("value", value)?;
-            let keep_ttl =
-                self.fail_on_error(py, keep_ttl.map_or(Ok(false), argument::keep_ttl))?;
-            let expiry = self.fail_on_error(py, expiry::expiry(py, ttl, lease, keep_ttl))?;
-            raise(py, get(py, &self.handle)?.put(key, value, expiry))
+            let by = self.fail_on_error(py, by)?;
+            raise(py, get(py, &self.handle)?.add(key, by))
         })
     }
 
     /// Reads an integer, writes its sum with `by` when the transaction commits, and returns that sum. The key keeps
-    /// its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`.
+    /// its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`. Concurrent increments
+    /// of a key conflict, so use `add` unless you need the sum.
     #[pyo3(
         signature = (key, by=Ok(1), *, ttl=None, keep_ttl=None),
         text_signature = "($self, key, by=1, *, ttl=None, keep_ttl=None)"
@@ -310,7 +383,7 @@ impl Client {
     /// Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
     ///
     /// checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
-    /// writes: `("put", key, value)` and `("delete", key)`, applied in order. A key expires with
+    /// writes: `("put", key, value)`, `("delete", key)` and `("add", key, amount)`, applied in order. A key expires with
     ///     `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`, and keeps its expiry
     ///     with `{"keep_ttl": True}`.
     /// fence: as for `put`.

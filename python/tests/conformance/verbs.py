@@ -48,7 +48,7 @@ class Body:
 
     def _start(self, tx: Any, action: list[Any]) -> Any:
         match action:
-            case ["get" | "get_many" | "put" | "delete" as method, *arguments]:
+            case ["get" | "get_many" | "put" | "delete" | "add" as method, *arguments]:
                 return getattr(tx, method)(*arguments)
             case ["put_ttl" | "put_lease" | "put_keep", *_]:
                 _, key, value, expiry = as_write(action, self._handles)

@@ -42,6 +42,7 @@ pub enum ClientOp {
         prefix: Option<Data>,
         start: Option<Data>,
         end: Option<Data>,
+        after: Option<Data>,
         #[serde(default)]
         reverse: bool,
         limit: Option<u64>,
@@ -205,6 +206,7 @@ impl ClientOp {
                 prefix,
                 start,
                 end,
+                after,
                 reverse,
                 limit,
                 keys_only,
@@ -217,6 +219,7 @@ impl ClientOp {
                     .scan(prefix.unwrap_or_default())
                     .with(start, Scan::start)
                     .with(end, Scan::end)
+                    .with(after, Scan::after)
                     .flag(reverse, Scan::reverse)
                     .with(limit, Scan::limit)
                     .flag(keys_only, Scan::keys_only)

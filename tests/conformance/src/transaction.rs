@@ -63,6 +63,7 @@ pub enum Write {
     PutTtl(Data, Data, u64),
     PutLease(Data, Data, String),
     PutKeep(Data, Data),
+    Add(Data, i64),
     Delete(Data),
 }
 
@@ -74,6 +75,7 @@ impl Write {
             Write::PutTtl(key, value, ms) => put(key, value).ttl(Duration::from_millis(ms)),
             Write::PutLease(key, value, lease) => put(key, value).lease(&handles.lease(&lease)?),
             Write::PutKeep(key, value) => put(key, value).keep_ttl(),
+            Write::Add(key, by) => distkv::Write::add(key, by),
             Write::Delete(key) => distkv::Write::delete(key),
         })
     }
@@ -91,6 +93,7 @@ pub enum Action {
     PutTtl(Data, Data, u64),
     PutLease(Data, Data, String),
     PutKeep(Data, Data),
+    Add(Data, i64),
     Increment(Data, i64, TtlArguments),
     Fence(String),
     Enqueue(Data, Data, u64),
@@ -114,6 +117,7 @@ pub struct Range {
     prefix: Option<Data>,
     start: Option<Data>,
     end: Option<Data>,
+    after: Option<Data>,
     reverse: bool,
     limit: Option<u64>,
     keys_only: bool,
@@ -214,6 +218,7 @@ impl Action {
                 tx.put(key, value).lease(&handles.lease(lease)?).await?
             }
             Action::PutKeep(key, value) => tx.put(key, value).keep_ttl().await?,
+            Action::Add(key, by) => tx.add(key, *by).await?,
             Action::Increment(key, by, TtlArguments { ttl_ms, keep_ttl }) => {
                 let sum = tx
                     .increment(key, *by)
@@ -240,6 +245,7 @@ impl Range {
         tx.scan(self.prefix.clone().unwrap_or_default())
             .with(self.start.as_ref(), TxScan::start)
             .with(self.end.as_ref(), TxScan::end)
+            .with(self.after.as_ref(), TxScan::after)
             .flag(self.reverse, TxScan::reverse)
             .with(self.limit, TxScan::limit)
             .flag(self.keys_only, TxScan::keys_only)

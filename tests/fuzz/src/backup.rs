@@ -75,6 +75,7 @@ fn written(mut input: Input) -> Vec<u8> {
     let header = Header {
         rules: Default::default(),
         cluster: format!("{:032x}", 1),
+        cluster_name: None,
         created_ms: input.number(),
         settings: ClusterConfig::default(),
         revision: REVISION,

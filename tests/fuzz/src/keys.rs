@@ -1,8 +1,8 @@
-//! Fuzzes the storage engine's key encoding.
+//! Fuzzes the storage engine's key encoding, and that of keys with parts.
 
 use bytes::Bytes;
 use kvcore_storage::engine::{Batch, Engine, Family, MemoryEngine, keys};
-use kvcore_types::{GroupId, SessionId};
+use kvcore_types::{GroupId, KeyPart, SessionId, key, key_parts};
 
 use crate::Input;
 
@@ -30,6 +30,11 @@ pub fn keys(input: &[u8]) {
     while !input.is_empty() {
         let arbitrary = input.bytes();
         keys::parse_session(arbitrary);
+        if let Ok(parts) = key_parts(arbitrary) {
+            assert_eq!(key(&parts).as_bytes(), arbitrary);
+        }
+        let text = [KeyPart::Text(String::from_utf8_lossy(arbitrary).into())];
+        assert_eq!(key_parts(key(&text).as_bytes()).unwrap(), text);
         keys::user_key(&Bytes::copy_from_slice(arbitrary));
         batch.put(Family::Meta, arbitrary, "value");
     }

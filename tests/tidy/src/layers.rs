@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "storage lease_marker local_read_metrics saved_changes copy_progress",
             "host",
             "outbox poll_rate pinned_views offline quotas sampler compaction",
+            "open_snapshots",
             "context",
             "health",
             "planner",

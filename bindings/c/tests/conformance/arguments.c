@@ -113,6 +113,7 @@ static const struct {
     {.name = "prefix", .slice = distkv_options_set_prefix},
     {.name = "start", .slice = distkv_options_set_start},
     {.name = "end", .slice = distkv_options_set_end},
+    {.name = "after", .slice = distkv_options_set_after},
     {.name = "reverse", .flag = distkv_options_set_reverse},
     {.name = "limit", .u64 = distkv_options_set_limit},
     {.name = "keys_only", .flag = distkv_options_set_keys_only},

@@ -188,6 +188,8 @@ static distkv_batch *read_batch(struct call *call, const char *name)
         } else if (strcmp(what, "put_ttl") == 0) {
             distkv_slice value = slice(call, cJSON_GetArrayItem(change, 2));
             call->error = distkv_batch_put_ttl(batch, key, value, number(call, cJSON_GetArrayItem(change, 3)));
+        } else if (strcmp(what, "add") == 0) {
+            call->error = distkv_batch_add(batch, key, (int64_t)cJSON_GetNumberValue(cJSON_GetArrayItem(change, 2)));
         } else if (strcmp(what, "put_keep") == 0) {
             call->error = distkv_batch_put_keep_ttl(batch, key, slice(call, cJSON_GetArrayItem(change, 2)));
         } else if (strcmp(what, "put_lease") == 0) {

@@ -107,6 +107,9 @@ static distkv_error *run_step(struct run *run, const distkv_transaction *tx, con
         uint64_t lease = lease_of(call, cJSON_GetArrayItem(step, 3));
         return distkv_transaction_put_lease(tx, slice(call, first), slice(call, second), lease);
     }
+    if (strcmp(what, "add") == 0) {
+        return distkv_transaction_add(tx, slice(call, first), (int64_t)cJSON_GetNumberValue(second));
+    }
     if (strcmp(what, "put_keep") == 0) {
         return distkv_transaction_put_keep_ttl(tx, slice(call, first), slice(call, second));
     }

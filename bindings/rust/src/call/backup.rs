@@ -71,8 +71,12 @@ future! {
 
 impl RestorePrefix {
     options! { self.0.options;
-        /// Replaces the keys that exist. By default they are kept.
+        /// Makes the prefix exactly as it was, and so deletes newer keys. Other writes to it wait or fail meanwhile.
+        replace() => replace = true;
+        /// Gives the keys that exist the backup's values. By default they are kept. It fails if the prefix has newer keys.
         overwrite() => overwrite = true;
+        /// With `overwrite`: keeps those newer keys beside the restored ones.
+        keep_newer() => keep_newer = true;
         /// Only counts the keys, and writes nothing.
         dry_run() => dry_run = true;
         /// For an archive: restores from its last state before this time. Default: its latest.

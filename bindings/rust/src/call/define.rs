@@ -108,6 +108,8 @@ macro_rules! range_options {
             start(key: impl AsRef<[u8]>) => start = Some($crate::value::copy(key));
             /// Leaves out this key and those above it.
             end(key: impl AsRef<[u8]>) => end = Some($crate::value::copy(key));
+            /// Continues after this key, in the direction of the scan. Give the last key of one page to get the next.
+            after(key: impl AsRef<[u8]>) => after = Some($crate::value::copy(key));
             /// Returns the same range in descending order.
             reverse() => reverse = true;
             /// Returns at most this many keys.

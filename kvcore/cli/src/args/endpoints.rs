@@ -1,10 +1,13 @@
 //! The `--endpoints` and `--timeout` flags, and the retry policy of long-running commands.
 
+use std::path::PathBuf;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use kvcore::api::{CallOptions, Client, Error, Kind, Location, Result, SettingScope, Settings};
+use kvcore::api::{
+    CallOptions, Client, Error, Kind, Location, Reason, Result, SettingScope, Settings,
+};
 
 use super::credentials::Credentials;
 use super::environment;
@@ -37,6 +40,11 @@ impl Target {
     /// As [`Credentials::read_secret_from_stdin`].
     pub fn read_secret_from_stdin(&mut self) -> Result<()> {
         self.credentials.read_secret_from_stdin()
+    }
+
+    /// The directory in `--endpoints`, if it has a node's data but is no shared store, as after a restore.
+    pub fn stopped_directory(&self) -> Option<PathBuf> {
+        Location::parse(&self.endpoints).ok()?.unshared_data_directory()
     }
 
     /// Returns a client, and call options with the remaining timeout.
@@ -101,7 +109,9 @@ impl RetryWindow {
                 Ok(Some(result))
             }
             Err(error)
-                if error.kind().retryable() && self.last_success.elapsed() < RETRY_TIMEOUT =>
+                if error.kind().retryable()
+                    && !error.is_for(Reason::SnapshotEnded)
+                    && self.last_success.elapsed() < RETRY_TIMEOUT =>
             {
                 Ok(None)
             }

@@ -13,6 +13,7 @@ pub mod prefix;
 pub mod rescale;
 pub mod rows;
 pub mod seconds;
+pub mod time;
 pub mod ttl;
 
 /// Parses the arguments of one command.

@@ -10,5 +10,6 @@ pub mod checkpoint;
 pub mod events;
 pub mod partial_dump;
 pub mod preview;
+pub mod saved;
 pub mod sink;
 pub mod ttls;

@@ -40,6 +40,7 @@ pub fn restored_prefix(counts: &RestoredPrefix) -> String {
         ("restored", counts.restored),
         ("overwritten", counts.overwritten),
         ("kept (existing)", counts.kept),
+        ("deleted (newer)", counts.deleted),
         ("skipped (queues)", counts.skipped),
     ];
     fields.iter().map(|(name, count)| format!("{name:<21}{count}\n")).collect()

@@ -41,7 +41,10 @@ impl Archive {
         let on_part = |bytes| progress(done.fetch_add(bytes, Ordering::Relaxed) + bytes, total);
 
         // A heartbeat may have confirmed the state after its record, and the merge counts the TTLs from that instant.
-        let header = Header { created_ms: point.time_ms, ..cut.header };
+        let mut header = Header { created_ms: point.time_ms, ..cut.header };
+        if header.cluster_name.is_none() {
+            header.cluster_name = Some(self.claim_of(point.record.epoch).await?.name);
+        }
         let state = (&manifest, &header, &point.positions);
         let changes =
             self.sort(state, &manifest.increments, Order::ByOwner, &scratch, &on_part).await?;

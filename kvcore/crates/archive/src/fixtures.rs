@@ -23,6 +23,7 @@ pub fn claim(cluster: u128, head: Option<&Head>) -> Claim {
 pub fn header(cluster: u128, created_ms: u64) -> Header {
     Header {
         cluster: ClusterId(cluster).to_string(),
+        cluster_name: None,
         created_ms,
         settings: Default::default(),
         revision: 1 << 32,

@@ -48,6 +48,7 @@ mod chain;
 mod checks;
 mod compaction;
 mod epoch;
+mod excerpt;
 mod fetch;
 mod files;
 #[cfg(any(test, feature = "testing"))]
@@ -66,6 +67,7 @@ mod upload;
 
 pub use compaction::Compaction;
 pub use epoch::{Epoch, NextRecord};
+pub use excerpt::{Excerpt, SavedPair};
 pub use files::{Staged, download, is_archived, no_history};
 pub use head::{HEARTBEAT, Head, SILENCE, Standing};
 pub use manifest::Run;

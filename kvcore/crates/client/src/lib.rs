@@ -36,6 +36,7 @@
 //! # Other modules
 //!
 //! - `kv` also has scans and operations on many keys, and `transaction` collects reads and writes for one commit.
+//! - `snapshot` makes a client that reads one instant.
 //! - `coordination` has TTLs, leases and locks, `queues` has jobs and workers, and `watch` delivers changes. `background` owns the
 //!   tasks of watches and renewals.
 //! - `cache` answers lease reads in a process that has no replica.
@@ -56,6 +57,7 @@ mod recovery;
 mod retry;
 mod routing;
 mod session;
+mod snapshot;
 mod successor;
 mod transaction;
 mod watch;
@@ -68,7 +70,7 @@ pub use kv::found::Found;
 pub use kv::multi_key::Grouping;
 pub use kv::pair::Pair;
 pub use kv::prefix::Keep;
-pub use kv::scan::{Query, Scan, key_range, prefix_end};
+pub use kv::scan::{Query, Scan, key_after, key_range, prefix_end};
 pub use misuse::Misuse;
 pub use operations::{AsyncClient, Attempt, revision};
 pub use queues::claim_token::Claim;
@@ -80,6 +82,7 @@ pub use recovery::{PrefixRestoreOptions, RestoredPrefix};
 pub use routing::mode::RoutingMode;
 pub use routing::router::Router;
 pub use routing::router::{HostedNode, LocalNode, RouterSeed};
+pub use snapshot::SnapshotId;
 pub use transaction::Transaction;
 pub use watch::WatchLimits;
 pub use watch::rewrite_cursor;

@@ -21,6 +21,7 @@ use super::retry::{self, WhenBlocked};
 use super::routing::layout::KnownLayout;
 use super::routing::mode::RoutingMode;
 use super::session::Session;
+use super::snapshot::{self, Views};
 
 /// A client of one cluster, whose calls are futures. The public `Client` runs them on the library's threads, and a node has one
 /// for its gRPC gateway. Cheap to clone; all clones share one session.
@@ -41,6 +42,8 @@ pub struct AsyncClient {
     pub(super) cache: Option<Arc<ReadCache>>,
     /// Whether its scans list keys in order to delete them.
     pub(super) deleting: bool,
+    /// Set if it is a snapshot.
+    pub(super) snapshot: Option<Arc<Views>>,
 }
 
 /// Identifies a write in a caller-managed session, so that retries through any node are deduplicated.
@@ -93,6 +96,7 @@ impl AsyncClient {
             background: Arc::default(),
             cache: None,
             deleting: false,
+            snapshot: None,
         }
     }
 
@@ -217,8 +221,8 @@ impl AsyncClient {
     /// The partition of a key, if this client does its own routing.
     pub(super) fn partition(&self, key: &[u8]) -> Option<PartitionId> {
         match &self.routing {
-            RoutingMode::Here(_) => None,
-            RoutingMode::Routed(_) => self.layout.leaf_of(key),
+            RoutingMode::Here(_) if self.snapshot.is_none() => None,
+            _ => self.layout.leaf_of(key),
         }
     }
 
@@ -229,6 +233,7 @@ impl AsyncClient {
 
     /// Fails batched calls with `Cancelled`, and stops watches and renewals.
     pub fn close(&self) {
+        self.snapshot.iter().for_each(|views| views.close());
         self.batcher.close();
         self.background.close();
         self.background.successor().into_iter().for_each(AsyncClient::close);
@@ -316,10 +321,14 @@ impl AsyncClient {
         blocked: WhenBlocked,
         timeout: Duration,
     ) -> Result<message::Executed> {
-        retry::run_with(blocked, timeout, self.env.entropy.next_u64(), |remaining| {
-            self.send_once(partition, execute(), freshness, remaining)
+        let executed =
+            retry::run_with(blocked, timeout, self.env.entropy.next_u64(), |remaining| {
+                self.send_once(partition, execute(), freshness, remaining)
+            });
+        executed.await.map_err(|error| match self.snapshot {
+            Some(_) => snapshot::read_failed(error),
+            None => error,
         })
-        .await
     }
 
     /// Sends a request once.
@@ -330,7 +339,12 @@ impl AsyncClient {
         freshness: Freshness,
         timeout: Duration,
     ) -> impl Future<Output = Result<message::Executed>> {
+        let snapshot = match self.snapshot.as_ref().map(|views| views.of(partition, &execute)) {
+            Some(Err(error)) => return Either::Left(ready(Err(error))),
+            view => view.and_then(Result::ok).map(Box::new),
+        };
         let peer = match (&self.routing, partition) {
+            _ if let Some(view) = &snapshot => self.peer_at(view.node),
             (RoutingMode::Here(peer), _) => peer.clone(),
             (RoutingMode::Routed(router), Some(partition)) => {
                 match router.hosted(partition, freshness) {
@@ -344,10 +358,13 @@ impl AsyncClient {
         };
         // With this version, the node can tell whether it or the client lacks a rule for key groups.
         let rules = Some(self.layout.rules_version());
-        let execute = message::Execute { rules, ..execute };
+        let execute = message::Execute { rules, snapshot, ..execute };
         // Mapped, because an async block would hold the call twice.
-        self.call(peer, partition, request::Body::Execute(execute), timeout).map(move |reply| {
+        let call = self.call(peer, partition, request::Body::Execute(execute), timeout);
+        Either::Right(call.map(move |reply| {
             match reply {
+                // Its node need not lead the partition any more.
+                Ok(reply::Body::Executed(executed)) if self.snapshot.is_some() => Ok(executed),
                 Ok(reply::Body::Executed(executed)) => {
                     if let RoutingMode::Routed(router) = &self.routing {
                         router.on_reply(partition, &executed);
@@ -360,7 +377,7 @@ impl AsyncClient {
                 Ok(_) => Err(unexpected()),
                 Err(error) => Err(error),
             }
-        })
+        }))
     }
 }
 

@@ -98,6 +98,11 @@ impl Session {
         Session(Arc::new(Inner { env, commands, reported: Mutex::default() }))
     }
 
+    /// The id that the next command has, unless too many are unanswered.
+    pub(super) fn id(&self) -> SessionId {
+        self.0.commands.lock().session
+    }
+
     /// Assigns a sequence number and a deadline to a mutation.
     pub(super) fn begin(
         &self,

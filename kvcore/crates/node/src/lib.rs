@@ -41,7 +41,7 @@
 //!   `local_read_metrics` counts local reads. `saved_changes` keeps the keys that the archive lacks across a restart, and
 //!   `copy_progress` describes the progress of a copy.
 //! - `host` owns the partition replicas on this node.
-//! - `outbox` queues the steps of transactions, and `pinned_views` holds the views of backups. `quotas` and `poll_rate` limit
+//! - `outbox` queues the steps of transactions, and `pinned_views` holds the views of backups and of `open_snapshots`. `quotas` and `poll_rate` limit
 //!   callers, `sampler` samples their operations, and `compaction` compacts on request. `offline` restores and salvages data
 //!   directories that no node is using.
 //! - `context` has the parts of a running node that services and tasks share.
@@ -64,6 +64,7 @@ mod lifecycle;
 mod local_read_metrics;
 mod metrics;
 mod offline;
+mod open_snapshots;
 mod outbox;
 mod pinned_views;
 mod planner;
@@ -104,6 +105,7 @@ pub use storage::drain_file::{DrainFile, DrainReport, DrainStatus};
 pub use storage::has_single_file_state;
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
+pub use storage::layout::has_data;
 pub use storage::network::with_recorded_settings;
 pub use storage::owner::prepare_owner;
 pub use storage::shared_users::{HostOutcome, SharedUsers};

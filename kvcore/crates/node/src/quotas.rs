@@ -211,9 +211,11 @@ mod tests {
     }
 
     fn batch(changes: &[(&'static str, bool)]) -> Execute {
-        let changes = changes
-            .iter()
-            .map(|(key, put)| Change { key: (*key).into(), value: put.then(Default::default) });
+        let changes = changes.iter().map(|(key, put)| Change {
+            key: (*key).into(),
+            value: put.then(Default::default),
+            add: None,
+        });
         let batch = Batch { partition: 0, changes: changes.collect() };
         Execute { operation: Some(Operation::Batch(batch)), ..Execute::default() }
     }
@@ -318,7 +320,7 @@ mod tests {
             (&other, 7, "11", false),
         ] {
             let check = commit_check::Check::Key(KeyCheck { key: checked.clone(), revision });
-            let writes = vec![Change { key: job.clone(), value: Some(value.into()) }];
+            let writes = vec![Change { key: job.clone(), value: Some(value.into()), add: None }];
             assert!(!admits(Operation::Batch(Batch { partition: 0, changes: writes.clone() })));
             let checks = vec![CommitCheck { check: Some(check) }];
             let commit = Commit { checks, writes, ..Commit::default() };

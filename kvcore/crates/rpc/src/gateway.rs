@@ -98,6 +98,20 @@ pub trait Gateway: CoordinationGateway + QueuesGateway {
         call: Call,
     ) -> Reply<message::DeletePrefixResponse>;
 
+    /// Fixes the state of all keys for later reads.
+    fn take_snapshot(
+        &self,
+        request: message::TakeSnapshotRequest,
+        call: Call,
+    ) -> Reply<message::TakeSnapshotResponse>;
+
+    /// Ends a snapshot.
+    fn release_snapshot(
+        &self,
+        request: message::ReleaseSnapshotRequest,
+        call: Call,
+    ) -> Reply<message::ReleaseSnapshotResponse>;
+
     /// The node's status and the members.
     fn status(&self, call: Call) -> Reply<message::GetStatusResponse>;
 

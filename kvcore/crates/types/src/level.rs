@@ -55,6 +55,9 @@ pub const DOWNTIME: FeatureLevel = 19;
 /// The metadata and the partitions record stops, so that a quorum can write the archive's final record.
 pub const STOPS: FeatureLevel = 19;
 
+/// A commit can add to an integer, nodes serve snapshots, and a restore can close a prefix to other writers.
+pub const SNAPSHOTS: FeatureLevel = 19;
+
 /// The level of the previous release: the lowest at which this version runs a cluster, and from which it upgrades by rolling.
 pub const OLDEST: FeatureLevel = EVICTION;
 

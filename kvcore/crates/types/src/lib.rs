@@ -72,6 +72,7 @@ pub use condvar::Condvar;
 pub use consistency::{Consistency, Freshness};
 pub use error::{Error, Kind, Reason, Result};
 pub use ids::{ClusterId, Epoch, GroupId, NodeId, PartitionId, ReplicaId, Revision, SessionId};
+pub use keyspace::parts::{KeyPart, key, key_parts};
 pub use layout::Layout;
 pub use limits::Limits;
 pub use share::Owner;

@@ -8,16 +8,17 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use kvcore_archive::CreatedArchive;
 use kvcore_archive::backup::{
     BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, Reader,
     RestoreOptions, Source,
 };
+use kvcore_archive::{CreatedArchive, Excerpt};
 use kvcore_client::{PrefixRestoreOptions, RestoredPrefix};
 use kvcore_types::{Error, Kind, Result};
 
 use crate::api::client::Client;
 use crate::api::config::input::{check_directory, make_absolute, make_absolute_unless_url};
+use crate::api::config::options::ScanOptions;
 use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
 use crate::api::process::{fork, system};
@@ -66,15 +67,16 @@ impl Client {
         self.start(|client| async move { client.restore(path, options, timeout).await }.boxed())
     }
 
-    /// Restores the keys with a prefix from a backup file into this cluster, while it is in use. Keys that exist are kept
-    /// unless `overwrite` is set, and none is deleted. It is not atomic, and can be repeated after an error. Restored keys
-    /// get new revisions, and the TTLs that remained at the backup.
+    /// Restores the keys with a prefix from a backup file into this cluster, while it is in use. By default, keys that
+    /// exist are kept, and none is deleted. With `replace`, the prefix becomes exactly as it was. It is not atomic, and can be
+    /// repeated after an error. Restored keys get new revisions, and the TTLs that remain since the backup.
     ///
     /// The backup's key group rules for the prefix are declared first. If the cluster cannot take one, because its prefix
     /// has keys or overlaps another rule, the keys are restored without it and a warning is logged.
     ///
     /// # Errors
-    /// As [`verify_backup`]; `PermissionDenied` unless the caller is an administrator; as [`put`](Client::put).
+    /// As [`verify_backup`]; `PermissionDenied` unless the caller is an administrator; `WrongCluster` for the backup of a
+    /// cluster with another name; `InvalidArgument` if the options refuse the backup; as [`put`](Client::put).
     pub fn restore_prefix(
         &self,
         mut path: PathBuf,
@@ -133,10 +135,41 @@ pub fn create_archive(mut location: PathBuf, cluster_name: &str) -> Op<CreatedAr
 /// `InvalidArgument` if it cannot be opened or is not a backup, `Corruption` if it is truncated or corrupt, `Unsupported`
 /// for a newer format, `Cancelled`.
 pub fn verify_backup(source: impl Into<Source>, progress: Option<OnProgress>) -> Op<BackupInfo> {
-    let verify: Work = Box::new(|source, proceed| {
+    verify_backup_at(source, None, progress)
+}
+
+/// As [`verify_backup`]. With a time, it checks the last state of an archive before that.
+///
+/// # Errors
+/// As [`verify_backup`].
+pub fn verify_backup_at(
+    source: impl Into<Source>,
+    at: Option<SystemTime>,
+    progress: Option<OnProgress>,
+) -> Op<BackupInfo> {
+    let verify: Work<_> = Box::new(|source, proceed| {
         Ok(Reader::open(source)?.read_all(&mut |_, read| proceed(read))?.0)
     });
-    run_offline(source.into(), None, progress, verify)
+    run_offline(source.into(), at, progress, verify)
+}
+
+/// Reads the range of a scan from a backup, or from the last state of an archive before `at`, and changes neither. Of the
+/// options, only the range and `reverse` count. It needs temporary space for the keys and values of the range.
+///
+/// # Errors
+/// As [`verify_backup`]; `StorageFull`.
+pub fn read_backup(
+    source: impl Into<Source>,
+    at: Option<SystemTime>,
+    options: ScanOptions,
+    progress: Option<OnProgress>,
+) -> Op<Excerpt> {
+    let query = options.query(std::time::Duration::ZERO);
+    let read: Work<_> = Box::new(move |source, proceed| {
+        let range = (&query.start[..], query.end.as_deref());
+        Excerpt::read(Reader::open(source)?, range, query.reverse, proceed)
+    });
+    run_offline(source.into(), at, progress, read)
 }
 
 /// Restores a backup into a data directory. A node started on it is the first of a new cluster, which others join. On
@@ -161,7 +194,7 @@ pub fn restore(
     }
     let at = options.at;
     let progress = options.progress.clone();
-    let restore: Work = Box::new(move |source, proceed| {
+    let restore: Work<_> = Box::new(move |source, proceed| {
         kvcore_node::restore(source, &data_dir, &options, &system::environment(), proceed)
     });
     run_offline(source.into(), at, progress, restore)
@@ -180,15 +213,15 @@ pub fn salvage(data_dirs: &[PathBuf]) -> Result<kvcore_node::Salvage> {
 }
 
 /// Reads a backup. It reports its progress, and stops if that returns an error.
-type Work = Box<dyn FnOnce(Source, &dyn Fn(Progress) -> Result<()>) -> Result<BackupInfo> + Send>;
+type Work<T> = Box<dyn FnOnce(Source, &dyn Fn(Progress) -> Result<()>) -> Result<T> + Send>;
 
 /// Runs blocking work on a dedicated thread. The operation completes only after that thread has exited.
-fn run_offline(
+fn run_offline<T: Send + 'static>(
     mut source: Source,
     at: Option<SystemTime>,
     progress: Option<OnProgress>,
-    work: Work,
-) -> Op<BackupInfo> {
+    work: Work<T>,
+) -> Op<T> {
     if let Source::File(path) = &mut source {
         make_absolute_unless_url(path);
     }

@@ -62,6 +62,19 @@ impl Location {
         self.directory().is_some_and(|dir| !SharedFile::exists(&resolve_path(dir)))
     }
 
+    /// The directory, if it is unshared and has a node's data. Blocks on the file system.
+    #[doc(hidden)]
+    pub fn unshared_data_directory(&self) -> Option<PathBuf> {
+        let dir = resolve_path(self.directory()?);
+        (self.is_unshared_directory() && kvcore_node::has_data(&dir)).then_some(dir)
+    }
+
+    /// Whether it is a directory, which takes the settings of a node too.
+    #[doc(hidden)]
+    pub fn is_directory(&self) -> bool {
+        self.directory().is_some()
+    }
+
     /// Whether opening this location starts an ephemeral node, unless another setting is refused.
     #[doc(hidden)]
     pub fn is_ephemeral(&self) -> bool {

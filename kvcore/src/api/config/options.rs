@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvcore_client::{Query, key_range};
+use kvcore_client::{Query, key_after, key_range};
 use kvcore_types::{Consistency, Error, Freshness, Result, Revision};
 
 /// Which replica serves a read.
@@ -70,6 +70,8 @@ pub struct ScanOptions {
     pub start: Option<Bytes>,
     /// End of the range, exclusive. Default: unbounded.
     pub end: Option<Bytes>,
+    /// Continue after this key, in the direction of the scan. Pass the last key of one page to get the next.
+    pub after: Option<Bytes>,
     /// Scan in descending key order.
     pub reverse: bool,
     /// Omit the values.
@@ -87,8 +89,14 @@ pub struct ScanOptions {
 impl ScanOptions {
     /// Builds the query, with `timeout` as the default.
     pub(in crate::api) fn query(self, timeout: Duration) -> Query {
-        let (start, end) =
+        let (mut start, mut end) =
             key_range(self.prefix.unwrap_or_default(), self.start.unwrap_or_default(), self.end);
+        // No key is empty, so an empty cursor stands for the first page.
+        match self.after.filter(|after| !after.is_empty()) {
+            Some(after) if self.reverse => end = end.into_iter().chain([after]).min(),
+            Some(after) => start = start.max(key_after(&after)),
+            None => {}
+        }
         Query {
             start,
             end,

@@ -274,6 +274,17 @@ impl Settings {
         value.map_or(Ok(()), |value| self.set(name, value))
     }
 
+    /// A copy that accepts every setting.
+    pub(in crate::api) fn for_both_scopes(&self) -> Settings {
+        Settings { scope: SettingScope::Both, ..self.clone() }
+    }
+
+    /// Whether these settings ask for an ephemeral node.
+    #[doc(hidden)]
+    pub fn may_be_ephemeral(&self) -> bool {
+        self.ephemeral.unwrap_or(self.peers.is_some())
+    }
+
     /// Appends an address to `join`.
     pub fn add_join(&mut self, address: String) {
         self.node.join.push(address);

@@ -61,7 +61,7 @@ impl Client {
     /// None at present; failures are reported by [`Scan::next`].
     pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
         // A scan that continues after a key may be empty.
-        let is_whole = options.start.is_none() && options.end.is_none();
+        let is_whole = options.start.is_none() && options.end.is_none() && options.after.is_none();
         let is_glob = is_whole && options.prefix.as_deref().is_some_and(Misuse::is_glob);
         let query = options.query(self.default_timeout());
         let returned = Arc::new(Returned { pairs: Default::default(), reverse: query.reverse });
@@ -77,7 +77,7 @@ impl Client {
     }
 
     /// For mappings: as [`scan`](Client::scan), for the keys with the options' prefix that
-    /// [`delete_prefix`](Client::delete_prefix) would delete. `start` and `end` are ignored, and `limit` applies to each range
+    /// [`delete_prefix`](Client::delete_prefix) would delete. `start`, `end` and `after` are ignored, and `limit` applies to each range
     /// between the keys that are skipped.
     ///
     /// # Errors

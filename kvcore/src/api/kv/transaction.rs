@@ -150,8 +150,25 @@ impl Transaction {
         self.attempt.write_with(key, Some(value), expiry)
     }
 
+    /// As [`put`](Transaction::put), if the key is absent. It reads the key.
+    ///
+    /// # Errors
+    /// `Conflict` if the key exists, after which the transaction can go on; otherwise as [`increment`](Transaction::increment).
+    pub fn put_if_absent(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Op<()> {
+        let attempt = self.attempt.clone();
+        self.client.start(|_| {
+            attempt.begin_call();
+            async move {
+                let put = attempt.put_if_absent(key, value, expiry).await;
+                attempt.end_call();
+                put
+            }
+        })
+    }
+
     /// Reads an integer, buffers its sum with `by` and returns that; see [`Client::increment`]. The key keeps its expiry
-    /// unless `keep_ttl` is false. Unlike outside a transaction, concurrent increments of a key conflict.
+    /// unless `keep_ttl` is false. Concurrent increments of a key conflict, unlike those outside a transaction, and unlike
+    /// [`add`](Transaction::add).
     ///
     /// # Errors
     /// As [`get`](Transaction::get) and [`Client::increment`], after which the commit fails too. So it does if
@@ -166,6 +183,17 @@ impl Transaction {
                 sum
             }
         })
+    }
+
+    /// Adds to a key's integer when the transaction commits, without reading it, so transactions that only add to a key do not
+    /// conflict. An absent key counts as 0, and the key keeps its expiry. A later read of the key sees the sum, and can
+    /// conflict like any read. Does not block.
+    ///
+    /// # Errors
+    /// As [`put`](Transaction::put). The commit fails with `InvalidArgument` if the value is no integer or the sum overflows.
+    pub fn add(&self, key: Bytes, by: i64) -> Result<()> {
+        self.client.opened()?;
+        self.attempt.add(key, by)
     }
 
     /// Makes the commit fail with `Conflict`, without a retry, if the lock is lost by then. Does not block.

@@ -141,13 +141,15 @@ fn an_interrupted_dump_resumes() {
     let text = lines();
     distkv_with(&["load", "-", "--format=tsv", "--timeout=20", &at], text.clone().into()).ok();
     let dump = ["dump", path(&file), "--format=tsv", "--timeout=20", &at];
-    let resume = [&dump[..], &["--resume"]].concat();
+    let resume = [&dump[..], &["--resume", "--no-snapshot"]].concat();
 
     // A killed dump may end in the middle of a line.
     let (before, after) = text.split_at(text.len() / 2);
     let (whole, piece) = before.split_at(before.rfind('\n').unwrap() + 1);
     assert!(!piece.is_empty());
     fs::write(&part, before).unwrap();
+    distkv(&[&dump[..], &["--resume"]].concat())
+        .assert_refused("InvalidArgument", &["--no-snapshot"]);
     // Only the keys after those already dumped are read.
     distkv(&["put", "key-00000", "changed", "--timeout=20", &at]).ok();
     distkv(&["put", "key-99999", "new", "--timeout=20", &at]).ok();
@@ -162,7 +164,7 @@ fn an_interrupted_dump_resumes() {
     fs::write(&part, before).unwrap();
     distkv(&[&resume[..], &["--prefix=other"]].concat())
         .assert_refused("InvalidArgument", &["another prefix", path(&part)]);
-    distkv(&["dump", path(&file), "--resume", &at])
+    distkv(&["dump", path(&file), "--resume", "--no-snapshot", &at])
         .assert_refused("InvalidArgument", &["last line is invalid", path(&part)]);
     assert_eq!(fs::read_to_string(&part).unwrap(), before, "unchanged");
     let output = distkv(&[&resume[..], &["--prefix=key-0"]].concat()).ok();
@@ -172,8 +174,16 @@ fn an_interrupted_dump_resumes() {
     // A failed dump keeps the partial file. Without `--resume`, a dump starts over.
     fs::write(&part, before).unwrap();
     let unreachable = "--endpoints=127.0.0.1:1";
-    distkv(&["dump", path(&file), "--format=tsv", "--resume", "--timeout=1", unreachable])
-        .assert_refused("Unavailable", &[]);
+    distkv(&[
+        "dump",
+        path(&file),
+        "--format=tsv",
+        "--resume",
+        "--no-snapshot",
+        "--timeout=1",
+        unreachable,
+    ])
+    .assert_refused("Unavailable", &[]);
     assert_eq!(fs::read_to_string(&part).unwrap(), whole);
     assert_eq!(distkv(&dump).ok(), format!("dumped {}\n", LINES + 1));
     assert!(!part.exists());

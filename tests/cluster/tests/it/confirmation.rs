@@ -234,7 +234,9 @@ fn restoring_and_loading_report_what_they_overwrite() {
     other.asks("distkv load d", &["loads d (", "overwrites"], "distkv scan; ls d*");
     let source = operator.cluster.nodes[0].status().unwrap().cluster;
     other.declines("distkv restore b --prefix a/", &["ANOTHER cluster", &source], "distkv scan");
-    other.quietly("distkv restore b --prefix a/");
+    let restored = other.script("distkv restore b --prefix a/");
+    assert!(restored.stderr.contains("the backup is of another cluster"), "{restored:?}");
+    restored.ok();
     operator.declines("distkv restore b --prefix _queues/mail/", &["RUN AGAIN"], "distkv scan");
 }
 

@@ -169,7 +169,12 @@ fn a_partial_restore_declares_the_rules_of_its_keys() {
     restore("--prefix order/8/").ok();
     assert_eq!(rules(), "");
     for _ in 0..2 {
-        target.quietly("distkv restore b --yes --prefix app/");
+        let restored = restore("--prefix app/");
+        assert!(
+            restored.stderr.lines().all(|line| line.contains("another cluster")),
+            "{restored:?}"
+        );
+        restored.ok();
         assert!(!restore("--prefix app/ --dry-run").stderr.contains("declare"));
         assert_eq!(rules(), "app/user/\t1\napp/empty/\t1\n");
     }

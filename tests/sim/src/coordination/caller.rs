@@ -184,6 +184,7 @@ impl<'a> Caller<'a> {
                     let found = self.wait(transaction.get(key.clone()))?;
                     transaction.delete(key).map(|()| found.is_some())?
                 }
+                Change::Add { .. } => unreachable!("only the ledger adds"),
             });
         }
         Ok(Call::Transaction(transaction.finish(true), existed))

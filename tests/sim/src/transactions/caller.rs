@@ -93,8 +93,9 @@ impl Caller<'_> {
     /// Runs an interactive transaction, with one record per attempt.
     fn transact(&mut self, writing: bool) -> Result<()> {
         let mut transaction = self.client.begin_transaction(CallOptions::default())?;
+        let mut invoked = machine::elapsed();
         for _ in 0..ATTEMPTS {
-            let mut record = begin(Method::Transaction);
+            let mut record = Record { invoked, ..begin(Method::Transaction) };
             let selection = self.select();
             record.reads =
                 self.read_in(&transaction, &selection).inspect_err(|_| transaction.close())?;
@@ -102,6 +103,8 @@ impl Caller<'_> {
                 record.writes = self.run.workload.update(&record.reads, selection.id, self.random);
                 self.write_in(&transaction, &record.writes)?;
             }
+            // The next attempt may read a snapshot that is taken while this one ends.
+            invoked = machine::elapsed();
             let next = if self.random.random_bool(0.05) {
                 let next = self.wait(transaction.abort(), CANCELLED);
                 // An abort that requires no retry has validated the reads.
@@ -158,6 +161,7 @@ impl Caller<'_> {
                     transaction.put(key, value.clone(), Expiry::Never).map(|()| Some(value))
                 }
                 Change::Delete { key } => transaction.delete(key).map(|()| None),
+                Change::Add { .. } => unreachable!("only the ledger adds"),
             }?;
             assert_eq!(transaction.get(key).wait()?, written, "a transaction missed its own write");
         }

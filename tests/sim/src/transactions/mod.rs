@@ -12,6 +12,7 @@ mod caller;
 mod counters;
 mod graph;
 mod history;
+mod ledger;
 mod lists;
 mod locks;
 mod phantoms;
@@ -36,6 +37,7 @@ pub use self::caller::{bytes, outcome, prefix_scan, text};
 pub use self::history::assert_rejected;
 pub use self::history::{Key, Outcome};
 use self::history::{Method, Record, Values};
+use self::ledger::Ledger;
 pub use self::locks::gauge_is_zero;
 use self::workload::Workload;
 pub use self::workload::{key, subset};
@@ -44,6 +46,7 @@ use crate::machine;
 use crate::nodes::NodeSlot;
 
 const CLIENTS: usize = 3;
+const LEDGER_CLIENTS: usize = 2;
 /// The time from one burst to the next.
 const PERIOD: Duration = Duration::from_millis(150);
 /// The clients start within this time of each other.
@@ -105,6 +108,7 @@ pub struct Transactions {
     stopped: Arc<AtomicBool>,
     /// Whether the rename workload has found an anomaly.
     torn_read: Arc<AtomicBool>,
+    ledger: Arc<Ledger>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -122,6 +126,7 @@ impl Transactions {
             random: SmallRng::seed_from_u64(seed.rotate_left(32)),
             stopped: Arc::default(),
             torn_read: Arc::default(),
+            ledger: Arc::default(),
             threads: Vec::new(),
         }
     }
@@ -159,6 +164,23 @@ impl Transactions {
                 torn_read
                     .fetch_or(renames::commits_torn_read(&client, &mut random), Ordering::Relaxed);
                 thread::sleep(until_burst() + 4 * PERIOD);
+                sleep_if_idle();
+            }
+        }));
+        (0..LEDGER_CLIENTS).for_each(|_| self.start_ledger_client());
+    }
+
+    fn start_ledger_client(&mut self) {
+        self.endpoints.rotate_left(1);
+        let endpoints = self.endpoints.join(",");
+        let mut random = SmallRng::from_rng(&mut self.random);
+        let stopped = self.stopped.clone();
+        let ledger = self.ledger.clone();
+        self.threads.push(thread::spawn(move || {
+            let client = connect(&endpoints);
+            while !stopped.load(Ordering::Relaxed) {
+                ledger.step(&client, &mut random);
+                thread::sleep(until_burst() + PERIOD + JITTER.mul_f64(random.random()));
                 sleep_if_idle();
             }
         }));
@@ -207,6 +229,8 @@ impl Transactions {
         if self.torn_read.load(Ordering::Relaxed) {
             return Err("rename: a transaction found the value under neither key".into());
         }
+        let ledger = self.ledger.check(client, &mut self.random.clone());
+        ledger.map_err(|reason| format!("ledger: {reason}"))?;
         for run in self.runs.iter() {
             let failed = |reason| format!("{}: {reason}", run.workload.name());
             let last = run.read_all(client).map_err(failed)?;
@@ -219,6 +243,7 @@ impl Transactions {
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         let mut add = |name: String, count| *counts.entry(name).or_default() += count;
+        add("snapshots".into(), self.ledger.snapshots.load(Ordering::Relaxed));
         for run in self.runs.iter() {
             add(format!("committed {}", run.workload.name()), run.commits());
             add("cancelled".into(), run.cancelled.load(Ordering::Relaxed));

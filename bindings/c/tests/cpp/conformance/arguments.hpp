@@ -120,6 +120,7 @@ public:
         read("prefix", options.prefix);
         read("start", options.start);
         read("end", options.end);
+        read("after", options.after);
         read("reverse", options.reverse);
         read("limit", options.limit);
         read("keys_only", options.keys_only);

@@ -55,6 +55,8 @@ bool add_write(Target &target, const json &step, named_handles &handles)
         target.put_with(at(1), at(2), std::chrono::milliseconds(step.at(3).get<long>())).value();
     } else if (step.at(0) == "put_lease") {
         target.put_with(at(1), at(2), handles.get<distkv::lease>(at(3)).id()).value();
+    } else if (step.at(0) == "add") {
+        target.add(at(1), step.at(2).get<std::int64_t>()).value();
     } else if (step.at(0) == "put_keep") {
         target.put_keep_ttl(at(1), at(2)).value();
     } else if (step.at(0) == "delete") {

@@ -113,6 +113,7 @@ public final class Client: Sendable {
     /// values, which are fetched when reached. A key that exists throughout the scan is returned exactly once.
     ///
     /// - Parameters:
+    ///   - after: continue after this key, in the direction of the scan.
     ///   - reverse: scan in descending key order.
     ///   - limit: the maximum number of keys.
     ///   - keysOnly: omit the values, so that they are not transferred.
@@ -121,6 +122,7 @@ public final class Client: Sendable {
         prefix: (any DataConvertible)? = nil,
         start: (any DataConvertible)? = nil,
         end: (any DataConvertible)? = nil,
+        after: (any DataConvertible)? = nil,
         reverse: Bool = false,
         limit: Int? = nil,
         keysOnly: Bool = false,
@@ -131,7 +133,7 @@ public final class Client: Sendable {
         let options = ScanOptions(
             prefix: prefix?.data, start: start?.data, end: end?.data, reverse: reverse, keysOnly: keysOnly,
             limit: limit.map(Int64.init), timeoutMs: timeout?.milliseconds, consistency: consistency.native,
-            prefer: prefer.native)
+            prefer: prefer.native, after: after?.data)
         return Scan(client: self, options: options)
     }
 

@@ -38,7 +38,7 @@ public struct Check: Sendable {
     }
 }
 
-/// A write of `Client.commit`. Unlike a `Change`, it may set an expiry.
+/// A write of `Client.commit`. Unlike a `Change`, it may set an expiry, or add to an integer.
 public struct Write: Sendable {
     let native: DistkvFFI.Write
 
@@ -54,6 +54,11 @@ public struct Write: Sendable {
     public static func put(_ key: some DataConvertible, _ value: some DataConvertible, keepTTL: Bool) -> Write {
         let expiry = Expiry(ttl: nil, lease: nil, keep: keepTTL)
         return Write(native: .init(change: .put(key: key.data, value: value.data), expiry: expiry))
+    }
+
+    /// Adds to an integer, as `Transaction.add` does. Its result is that of a put.
+    public static func add(_ key: some DataConvertible, by: Int = 1) -> Write {
+        Write(native: .init(change: .add(key: key.data, amount: Int64(by)), expiry: Expiry(ttl: nil, lease: nil)))
     }
 
     /// Deletes a key.

@@ -126,7 +126,7 @@ extension DistkvFFI.Change {
     var bytes: Int {
         switch self {
         case .put(let key, let value): key.count + value.count
-        case .delete(let key): key.count
+        case .delete(let key), .add(let key, _): key.count
         }
     }
 }

@@ -37,7 +37,7 @@ public struct Scan: AsyncSequence, Sendable {
         /// Returns the next item, or `nil` at the end. After an error, the next call resumes at the same position.
         public mutating func next() async throws -> Item? {
             if taken == page.count {
-                try carry(options.prefix, options.start, options.end)
+                try carry(options.prefix, options.start, options.end, options.after)
                 let scan = try handle ?? callNow { try client.handle.scan(options: options) }
                 handle = scan
                 page = try await call { try await scan.next(cancel: $0) }

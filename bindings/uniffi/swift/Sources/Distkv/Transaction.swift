@@ -32,14 +32,15 @@ public struct Transaction: Sendable {
         prefix: (any DataConvertible)? = nil,
         start: (any DataConvertible)? = nil,
         end: (any DataConvertible)? = nil,
+        after: (any DataConvertible)? = nil,
         reverse: Bool = false,
         limit: Int? = nil,
         keysOnly: Bool = false
     ) async throws -> [(key: Data, value: Data)] {
         let options = ScanOptions(
             prefix: prefix?.data, start: start?.data, end: end?.data, reverse: reverse, keysOnly: keysOnly,
-            limit: limit.map(Int64.init))
-        try carry(options.prefix, options.start, options.end)
+            limit: limit.map(Int64.init), after: after?.data)
+        try carry(options.prefix, options.start, options.end, options.after)
         return try await call { try await handle.scan(options: options, cancel: $0) }.map { ($0.key, $0.value) }
     }
 
@@ -77,6 +78,14 @@ public struct Transaction: Sendable {
         let (key, ttl) = (key.data, TtlOptions(ttlMs: ttl?.milliseconds, keepTtl: keepTTL))
         try checkWrite(bytes: key.count)
         return Int(try await call { try await handle.increment(key: key, by: Int64(by), ttl: ttl, cancel: $0) })
+    }
+
+    /// Adds to an integer at the commit, without reading it, so transactions that only add to a key do not conflict. An
+    /// absent key counts as 0, and the key keeps its TTL or lease.
+    public func add(_ key: some DataConvertible, by: Int = 1) throws {
+        let key = key.data
+        try checkWrite(bytes: key.count)
+        try callNow { try handle.add(key: key, amount: Int64(by)) }
     }
 
     /// Makes the commit depend on a lock. If that is lost, `Client.transact` throws a `conflict` with no retry.

@@ -38,6 +38,9 @@ final class Handles: @unchecked Sendable {
     func write(_ value: Value) throws -> Write {
         if let change = value.change { return Write(change) }
         guard case .list(let action) = value else { throw Problem("unknown write \(value)") }
+        if action.count == 3, action[0] == .text("add"), let key = action[1].data, case .number(let by) = action[2] {
+            return .add(key, by: Int(by))
+        }
         if action.count == 3, action[0] == .text("put_keep"), let key = action[1].data, let value = action[2].data {
             return .put(key, value, keepTTL: true)
         }

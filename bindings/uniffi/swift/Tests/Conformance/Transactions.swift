@@ -41,7 +41,8 @@ extension Client {
             let keysOnly = try with.bool("keys_only") ?? false
             let pairs = try await tx.scan(
                 prefix: with.bytes("prefix"), start: with.bytes("start"), end: with.bytes("end"),
-                reverse: with.bool("reverse") ?? false, limit: with.int("limit"), keysOnly: keysOnly)
+                after: with.bytes("after"), reverse: with.bool("reverse") ?? false, limit: with.int("limit"),
+                keysOnly: keysOnly)
             try with.end()
             return .list(pairs.map { keysOnly ? .bytes($0.key) : .list([.bytes($0.key), .bytes($0.value)]) })
         case (.text("put")?, let key?) where step.count == 3:
@@ -51,6 +52,9 @@ extension Client {
             try tx.put(put.key, put.value, ttl: put.ttl, lease: put.lease)
         case (.text("put_keep")?, let key?) where step.count == 3:
             try tx.put(bytes(key), bytes(step[2]), keepTTL: true)
+        case (.text("add")?, let key?) where step.count == 3:
+            guard case .number(let by) = step[2] else { throw Problem("invalid amount of add") }
+            try tx.add(bytes(key), by: Int(by))
         case (.text("increment")?, let key?) where step.count == 4:
             guard case .number(let by) = step[2], case .record(let fields) = step[3] else {
                 throw Problem("invalid arguments of increment")

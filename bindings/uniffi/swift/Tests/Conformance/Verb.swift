@@ -119,8 +119,8 @@ extension Client {
             let (reverse, limit) = (try with.bool("reverse") ?? false, try with.int("limit"))
             let (consistency, prefer, timeout) = try with.reading()
             scan = self.scan(
-                prefix: prefix, start: start, end: end, reverse: reverse, limit: limit, keysOnly: keysOnly,
-                consistency: consistency, prefer: prefer, timeout: timeout)
+                prefix: prefix, start: start, end: end, after: try with.bytes("after"), reverse: reverse, limit: limit,
+                keysOnly: keysOnly, consistency: consistency, prefer: prefer, timeout: timeout)
         }
         return {
             var taken: [Value] = []

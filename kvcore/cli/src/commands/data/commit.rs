@@ -1,7 +1,9 @@
 //! `distkv commit`: applies writes atomically if checks hold.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::process::ExitCode;
+use std::str::FromStr;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
@@ -15,7 +17,7 @@ use crate::args::prefix::Literal;
 use crate::output::report;
 
 /// The name, value names and help text of each repeatable flag.
-const FLAGS: [(&str, &[&str], &str); 6] = [
+const FLAGS: [(&str, &[&str], &str); 7] = [
     (
         "if-revision",
         &["KEY", "REVISION"],
@@ -39,6 +41,11 @@ const FLAGS: [(&str, &[&str], &str); 6] = [
         "Set KEY to VALUE; takes both arguments. One VALUE may be `-`, which reads stdin",
     ),
     ("delete", &["KEY"], "Remove a key"),
+    (
+        "add",
+        &["KEY", "AMOUNT"],
+        "Add AMOUNT to the integer at KEY, and keep its TTL; takes both arguments",
+    ),
 ];
 
 #[derive(Args)]
@@ -47,7 +54,7 @@ pub struct Commit {
     request: Request,
     #[command(flatten)]
     literal: Literal,
-    /// Print a JSON array with an object per write: revision for a put, existed for a delete
+    /// Print a JSON array with an object per write: revision for a put or an add, existed for a delete
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -124,13 +131,12 @@ impl Request {
                 self.writes.push(Change::Delete { key: key.clone() });
                 return Ok(());
             }
+            ("add", [key, by]) => {
+                self.writes.push(Change::Add { key: key.clone(), by: number(flag, "amount", by)? });
+                return Ok(());
+            }
             ("if-revision", [key, revision]) => {
-                let text = String::from_utf8_lossy(revision);
-                let revision = text.parse().map_err(|error| {
-                    let message = format!("invalid revision '{text}' for '--{flag}': {error}");
-                    clap::Error::raw(ErrorKind::ValueValidation, message)
-                })?;
-                Check::revision(key.clone(), revision)
+                Check::revision(key.clone(), number(flag, "revision", revision)?)
             }
             ("if-absent", [key]) => Check::absent(key.clone()),
             ("if-empty-range", [start, end]) => {
@@ -147,6 +153,18 @@ impl Request {
         self.check_flags.push(format!("--{flag} {}", typed.join(" ")));
         Ok(())
     }
+}
+
+fn number<T: FromStr<Err: Display>>(
+    flag: &str,
+    name: &str,
+    value: &[u8],
+) -> Result<T, clap::Error> {
+    let text = String::from_utf8_lossy(value);
+    text.parse().map_err(|error| {
+        let message = format!("invalid {name} '{text}' for '--{flag}': {error}");
+        clap::Error::raw(ErrorKind::ValueValidation, message)
+    })
 }
 
 fn quoted(value: &[u8]) -> String {

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use kvcore::api::{Bytes, CallOptions, Client, Error, Kind, Result, Scan, ScanOptions};
+use kvcore::api::{Bytes, CallOptions, Client, Consistency, Error, Kind, Result, ScanOptions};
 use serde::Serialize;
 
 use crate::args::confirm::Confirm;
@@ -19,8 +19,9 @@ use crate::args::path;
 use crate::args::prefix::PrefixFlags;
 use crate::bulk::atomic_file::AtomicFile;
 use crate::bulk::partial_dump::PartialDump;
+use crate::bulk::saved::{self, Saved};
 use crate::bulk::sink::Sink;
-use crate::bulk::ttls::{self, Reader};
+use crate::bulk::ttls::{self, PairWithTtl, Reader};
 use crate::codec::{Format, LINE_BYTES};
 use crate::errors::bad_file;
 use crate::output::{progress_bar, report, table};
@@ -38,7 +39,10 @@ pub struct Dump {
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Json)]
     format: Format,
-    /// Resume an interrupted dump after the last complete line of FILE.part; start over if there is none
+    /// Read the keys at different instants, so that the dump may hold parts of transactions. It then outlasts the loss of a node, and can be resumed
+    #[arg(long)]
+    no_snapshot: bool,
+    /// Resume an interrupted dump after the last complete line of FILE.part, which needs --no-snapshot; start over if there is none
     #[arg(long, requires = "file")]
     resume: bool,
     /// Print a JSON object when FILE is complete: dumped, before (lines from earlier runs)
@@ -48,6 +52,8 @@ pub struct Dump {
     freshness: ReadFlags,
     #[command(flatten)]
     confirm: Confirm,
+    #[command(flatten)]
+    saved: Saved,
     #[command(flatten)]
     target: Target,
 }
@@ -70,31 +76,43 @@ impl Dump {
         self.prefix_flags.check(self.prefix.as_deref())?;
         let partial = self.partial_dump()?;
         let before = partial.lines;
+        if before > 0 && !self.no_snapshot {
+            let message = "a resumed dump is not of one instant, so it may hold parts of transactions; add --no-snapshot to accept that, or omit --resume to start over";
+            return Err(Error::new(Kind::InvalidArgument, message));
+        }
         // Starting over empties FILE.part, so that waits for the confirmation.
         let resumed = self.file().filter(|_| self.resume);
         let resumed = resumed.map(|file| AtomicFile::resume(file, partial.bytes)).transpose()?;
-        let (client, _) = self.target.connect()?;
-        self.confirm_replacement(&client)?;
+        let options = self.options(partial.last_key);
+        let (client, mut pages): (_, Pages) =
+            match self.saved.read(&self.target, options.clone())? {
+                Some(mut excerpt) => {
+                    self.confirm_replacement(None)?;
+                    // Otherwise a load would bring back sessions that have ended.
+                    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+                    excerpt.expire(now.as_millis().try_into().unwrap_or(u64::MAX));
+                    (None, Box::new(move || saved::next_page(&mut excerpt)))
+                }
+                None => {
+                    let (client, _) = self.target.connect()?;
+                    self.confirm_replacement(Some(&client))?;
+                    let pages = self.pages_of(&client, options)?;
+                    (Some(client), pages)
+                }
+            };
         let mut sink = match (resumed, self.file()) {
             (Some(part), _) => Sink::File(part),
             (None, Some(file)) => Sink::File(AtomicFile::resume(file, 0)?),
             (None, None) => Sink::lines(self.format),
         };
-        let scan = client.scan(self.options(partial.last_key))?;
-        let consistency = self.freshness.consistency();
-        let prefer = self.freshness.prefer();
-        let reader = Reader {
-            client,
-            options: CallOptions { consistency, prefer, ..CallOptions::default() },
-        };
         // A progress bar would garble a dump on the same terminal.
         let on_terminal = self.file().is_none() && io::stdout().is_terminal();
         let bar = if on_terminal { ProgressBar::hidden() } else { progress_bar::keys("dumping")? };
-        let dumped = dump(&scan, &reader, self.format, &mut sink, &bar);
+        let dumped = dump(&mut pages, self.format, &mut sink, &bar);
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };
         if let (0, Some((file, size))) = (before + dumped, self.replaced()) {
-            self.confirm.ask(Some(&reader.client), || {
+            self.confirm.ask(client.as_ref(), || {
                 Ok(format!(
                     "replaces {} ({size}) with an empty file, because no key was found",
                     file.display()
@@ -110,6 +128,35 @@ impl Dump {
         Ok(ExitCode::SUCCESS)
     }
 
+    fn pages_of(&self, client: &Client, options: ScanOptions) -> Result<Pages> {
+        let ScanOptions { consistency, prefer, .. } = options;
+        // A stale dump is for a cluster that has no quorum.
+        let client = match consistency {
+            _ if self.no_snapshot => client.clone(),
+            Consistency::Stale => {
+                report::eprint_line(
+                    "A stale dump reads no snapshot, so it may hold parts of transactions.",
+                );
+                client.clone()
+            }
+            _ => snapshot_of(client)?,
+        };
+        let scan = client.scan(options)?;
+        let options = CallOptions { consistency, prefer, ..CallOptions::default() };
+        let reader = Reader { client, options };
+        Ok(Box::new(move || {
+            // A page can consist of keys that are left out.
+            loop {
+                let pairs = retry(|| scan.next().wait())?;
+                let is_end = pairs.is_empty();
+                let page = ttls::attach(&reader, pairs)?;
+                if is_end || !page.is_empty() {
+                    return Ok(page);
+                }
+            }
+        }))
+    }
+
     /// The output file; `None` for stdout.
     fn file(&self) -> Option<&Path> {
         self.file.as_deref().filter(|file| file.as_os_str() != "-")
@@ -122,9 +169,9 @@ impl Dump {
         Some((file, table::bytes(found.len())))
     }
 
-    fn confirm_replacement(&self, client: &Client) -> Result<()> {
+    fn confirm_replacement(&self, client: Option<&Client>) -> Result<()> {
         let Some((file, size)) = self.replaced() else { return Ok(()) };
-        self.confirm.ask(Some(client), || {
+        self.confirm.ask(client, || {
             let contents = match is_dump(file, self.format) {
                 true => "an earlier dump",
                 false => "which is not a dump in this format",
@@ -173,6 +220,22 @@ impl Dumped {
     }
 }
 
+/// Returns the next pairs; none at the end.
+type Pages = Box<dyn FnMut() -> Result<Vec<PairWithTtl>>>;
+
+/// A snapshot, or the client itself while an upgrade from 0.4.0 is not finalized.
+fn snapshot_of(client: &Client) -> Result<Client> {
+    match retry(|| client.snapshot(CallOptions::default()).wait()) {
+        Err(error) if error.kind() == Kind::Unsupported => {
+            report::eprint_line(
+                "The cluster has no snapshots until its upgrade is finalized, so the dump may hold parts of transactions.",
+            );
+            Ok(client.clone())
+        }
+        taken => taken,
+    }
+}
+
 /// Whether a file begins with a valid dump line.
 fn is_dump(file: &Path, format: Format) -> bool {
     let mut line = Vec::new();
@@ -184,8 +247,7 @@ fn is_dump(file: &Path, format: Format) -> bool {
 
 /// Returns the number of lines written, or `None` if the pipe was closed.
 fn dump(
-    scan: &Scan,
-    reader: &Reader,
+    next_page: &mut Pages,
     format: Format,
     sink: &mut Sink,
     bar: &ProgressBar,
@@ -193,12 +255,11 @@ fn dump(
     let mut text = Vec::new();
     let mut dumped = 0;
     loop {
-        let pairs = retry(|| scan.next().wait())?;
+        let pairs = next_page()?;
         if pairs.is_empty() {
             return Ok(Some(dumped));
         }
         text.clear();
-        let pairs = ttls::attach(reader, pairs)?;
         pairs.iter().try_for_each(|(pair, ttl)| format.write_with_ttl(pair, *ttl, &mut text))?;
         if !sink.write(&text)? {
             return Ok(None);
@@ -210,7 +271,7 @@ fn dump(
 
 #[cfg(test)]
 mod tests {
-    use kvcore::api::{Consistency, Prefer};
+    use kvcore::api::Prefer;
 
     use super::*;
     use crate::args::parse_flags;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::Args;
 use kvcore::api::{
-    Bytes, CallOptions, DeleteOptions, Entry, Expiry, PutOptions, Result, TtlOptions,
-    UpdateOptions, limits,
+    Bytes, CallOptions, Consistency, DeleteOptions, Entry, Expiry, PutOptions, Result, ScanOptions,
+    TtlOptions, UpdateOptions, limits,
 };
 use serde::Serialize;
 
@@ -17,6 +17,7 @@ use crate::args::consistency::{self, ReadFlags};
 use crate::args::endpoints::Target;
 use crate::args::fence::Fenced;
 use crate::args::ttl;
+use crate::bulk::saved::Saved;
 use crate::codec::Object;
 use crate::output::report;
 
@@ -90,6 +91,8 @@ pub struct Get {
     #[command(flatten)]
     freshness: ReadFlags,
     #[command(flatten)]
+    saved: Saved,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -102,13 +105,27 @@ struct GetOutput {
 }
 
 impl Get {
-    pub fn run(self) -> Result<ExitCode> {
+    fn read(&self, key: &Bytes) -> Result<Option<Entry>> {
+        let end = Some([key, &[0][..]].concat().into());
+        let range = ScanOptions { start: Some(key.clone()), end, ..ScanOptions::default() };
+        if let Some(mut excerpt) = self.saved.read(&self.target, range)? {
+            let found = excerpt.next_page()?.pop();
+            let consistency = Consistency::Stale;
+            return Ok(found.map(|pair| Entry {
+                value: pair.value,
+                revision: pair.revision,
+                consistency,
+            }));
+        }
         let (client, options) = self.target.connect()?;
         let consistency = self.freshness.consistency();
         let prefer = self.freshness.prefer();
-        let key = bytes(self.key);
-        let options = CallOptions { consistency, prefer, ..options };
-        match client.get(key.clone(), options).wait()? {
+        client.get(key.clone(), CallOptions { consistency, prefer, ..options }).wait()
+    }
+
+    pub fn run(self) -> Result<ExitCode> {
+        let key = bytes(self.key.clone());
+        match self.read(&key)? {
             Some(entry) if self.raw => report::print_raw(&entry.value).map(|()| ExitCode::SUCCESS),
             Some(entry) => {
                 let value = [&entry.value, b"\n".as_slice()].concat();

@@ -4,12 +4,13 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{Result, ScanOptions};
+use kvcore::api::{Pair, Result, ScanOptions};
 
 use super::kv::bytes;
 use crate::args::consistency::ReadFlags;
 use crate::args::endpoints::Target;
 use crate::args::prefix::PrefixFlags;
+use crate::bulk::saved::{self, Saved};
 use crate::bulk::sink::Sink;
 use crate::codec::Format;
 
@@ -26,6 +27,9 @@ pub struct Scan {
     /// End of the range, exclusive [default: unbounded]
     #[arg(long, value_name = "KEY")]
     end: Option<OsString>,
+    /// Continue after this key, in the direction of the scan
+    #[arg(long, value_name = "KEY")]
+    after: Option<OsString>,
     /// Scan in descending key order
     #[arg(long)]
     reverse: bool,
@@ -41,6 +45,8 @@ pub struct Scan {
     #[command(flatten)]
     freshness: ReadFlags,
     #[command(flatten)]
+    saved: Saved,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -52,16 +58,31 @@ impl Scan {
     pub fn run(self) -> Result<ExitCode> {
         self.prefix_flags.check(self.prefix.as_deref())?;
         self.prefix_flags.check_not_empty("--start", self.start.as_deref())?;
-        let (client, _) = self.target.connect()?;
+        match self.saved.read(&self.target, self.options())? {
+            Some(mut excerpt) => {
+                let mut left =
+                    self.limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
+                self.print(|| {
+                    let page = saved::next_page(&mut excerpt)?.into_iter().take(left);
+                    left -= page.len();
+                    Ok(page.map(|(pair, _)| pair).collect())
+                })
+            }
+            None => {
+                let scan = self.target.connect()?.0.scan(self.options())?;
+                self.print(|| scan.next().wait())
+            }
+        }
+    }
+
+    fn print(&self, mut next_page: impl FnMut() -> Result<Vec<Pair>>) -> Result<ExitCode> {
         let format = self.format();
-        let keys_only = self.keys_only;
-        let scan = client.scan(self.options())?;
         let mut sink = Sink::lines(format);
         let mut text = Vec::new();
         loop {
-            let pairs = scan.next().wait()?;
+            let pairs = next_page()?;
             text.clear();
-            pairs.iter().try_for_each(|pair| format.write(pair, keys_only, &mut text))?;
+            pairs.iter().try_for_each(|pair| format.write(pair, self.keys_only, &mut text))?;
             if pairs.is_empty() || !sink.write(&text)? {
                 return Ok(ExitCode::SUCCESS);
             }
@@ -72,11 +93,12 @@ impl Scan {
         if self.json { Format::Json } else { Format::Tsv }
     }
 
-    fn options(self) -> ScanOptions {
+    fn options(&self) -> ScanOptions {
         ScanOptions {
-            prefix: self.prefix.map(bytes),
-            start: self.start.map(bytes),
-            end: self.end.map(bytes),
+            prefix: self.prefix.clone().map(bytes),
+            start: self.start.clone().map(bytes),
+            end: self.end.clone().map(bytes),
+            after: self.after.clone().map(bytes),
             reverse: self.reverse,
             keys_only: self.keys_only,
             limit: self.limit,
@@ -95,7 +117,7 @@ mod tests {
     use crate::args::parse_flags;
 
     fn options(line: &[&str]) -> Result<ScanOptions, clap::Error> {
-        parse_flags(line).map(Scan::options)
+        parse_flags(line).map(|scan: Scan| scan.options())
     }
 
     #[test]

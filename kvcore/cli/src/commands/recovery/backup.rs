@@ -20,8 +20,8 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
-use crate::args::path;
 use crate::args::prefix::PrefixFlags;
+use crate::args::{path, time};
 use crate::output::{backup, findings, progress_bar, report};
 use crate::signals::Listener;
 use crate::{logging, malloc};
@@ -63,16 +63,16 @@ impl Backup {
 }
 
 #[derive(Args)]
-#[command(group = ArgGroup::new("into").required(true).args(["data_dir", "online", "prefix"]))]
+#[command(group = ArgGroup::new("into").required(true).multiple(true).args(["data_dir", "online", "prefix", "replace"]))]
 pub struct Restore {
     /// The backup file or its URL, an archive, or - for stdin (only with --data-dir)
     #[arg(value_parser = path::parser())]
     src: PathBuf,
     /// Create the data directory of a new cluster's first node
-    #[arg(long, value_name = "DIR", value_parser = path::parser())]
+    #[arg(long, value_name = "DIR", value_parser = path::parser(), conflicts_with_all = ["online", "prefix"])]
     data_dir: Option<PathBuf>,
     /// Restore into the running cluster at --endpoints, which must never have been written to
-    #[arg(long)]
+    #[arg(long, conflicts_with = "prefix")]
     online: bool,
     /// Restore only the keys with this prefix, into the cluster at --endpoints while it is in use; _queues/NAME/ restores that queue
     #[arg(long, conflicts_with_all = ["partitions", "replication_factor", "revision_floor", "keep_tokens", "drop_tokens"])]
@@ -80,12 +80,18 @@ pub struct Restore {
     #[command(flatten)]
     prefix_flags: PrefixFlags,
     /// For an archive: restore its last state before this time, such as 2030-01-31T09:30:00Z or "15m ago"
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     at: Option<SystemTime>,
-    /// With --prefix: replace the keys that exist
+    /// Make the prefix, or without --prefix the whole store, exactly as it was: newer keys are deleted, and other writes wait or fail meanwhile
+    #[arg(long, conflicts_with_all = ["data_dir", "online", "overwrite", "partitions", "replication_factor", "revision_floor", "keep_tokens", "drop_tokens"])]
+    replace: bool,
+    /// With --prefix: give the keys that exist the backup's values. Refused if the prefix has keys that the backup lacks
     #[arg(long, conflicts_with_all = ["data_dir", "online"])]
     overwrite: bool,
-    /// With --prefix: count the keys, and write nothing
+    /// With --overwrite: keep those keys beside the restored ones
+    #[arg(long, requires = "overwrite", conflicts_with_all = ["data_dir", "online", "replace"])]
+    keep_newer: bool,
+    /// With --prefix or --replace: count the keys, and write nothing
     #[arg(long, conflicts_with_all = ["data_dir", "online"])]
     dry_run: bool,
     /// Restore the backup's tokens, including any that have been revoked since. A backup with tokens needs this or --drop-tokens
@@ -117,10 +123,10 @@ impl Restore {
         self.prefix_flags.check(self.prefix.as_deref())?;
         malloc::reuse_large_blocks();
         if self.data_dir.is_none() && is_stream(&self.src) {
-            let message = "--online and --prefix read the backup twice, so they need a file; save the stream first";
+            let message = "--online, --prefix and --replace read the backup twice, so they need a file; save the stream first";
             return Err(Error::new(Kind::InvalidArgument, message));
         }
-        if let Some(prefix) = self.prefix.clone() {
+        if let Some(prefix) = self.prefix.clone().or(self.replace.then(OsString::new)) {
             return self.run_for_prefix(prefix);
         }
         let (bar, progress) = progress_bar::reported("restoring")?;
@@ -165,11 +171,20 @@ impl Restore {
         }
         let (bar, progress) = progress_bar::reported("reading")?;
         let mut options = PrefixRestoreOptions::default();
+        options.replace = self.replace;
         options.overwrite = self.overwrite;
+        options.keep_newer = self.keep_newer;
         options.dry_run = self.dry_run;
         options.progress = Some(progress);
         options.at = self.at;
-        let counts = complete(|| client.restore_prefix(self.src, prefix, options), &bar)?;
+        let counts = complete(|| client.restore_prefix(self.src, prefix, options), &bar);
+        let counts = counts.map_err(|error| match error.kind() {
+            Kind::Cancelled if self.replace && !self.dry_run => {
+                let message = "the restore was interrupted; the keys may be replaced in part, and refuse writes until it is run again";
+                Error::new(Kind::Cancelled, message)
+            }
+            _ => error,
+        })?;
         let text =
             if self.json { report::json(&counts)? } else { backup::restored_prefix(&counts) };
         report::print(text.as_bytes())?;
@@ -207,18 +222,26 @@ impl Restore {
                     "state at {}",
                     backup::time(ms)
                 )),
-                if self.overwrite { "OVERWRITES" } else { "keeps" }
+                if self.overwrite || self.replace { "OVERWRITES" } else { "keeps" }
             );
             let mut options = PrefixRestoreOptions::default();
             let (bar, progress) = progress_bar::reported("counting")?;
             options.dry_run = true;
+            options.replace = self.replace;
+            options.overwrite = self.overwrite;
+            options.keep_newer = self.keep_newer;
             options.progress = Some(progress);
             options.at = self.at;
             // Without `complete`, whose signal handlers would outlast it and disable Ctrl-C at the prompt.
             let counts = client.restore_prefix(self.src.clone(), prefix.clone(), options).wait();
             bar.finish_and_clear();
-            let RestoredPrefix { restored, kept, .. } = counts?;
-            effect += &format!(" (absent: {restored}, existing: {kept})");
+            let RestoredPrefix { restored, overwritten, kept, deleted, .. } = counts?;
+            effect += &match self.replace {
+                true => format!(
+                    " (absent: {restored}, changed: {overwritten}). It DELETES the {deleted} that are newer, and writes wait meanwhile"
+                ),
+                false => format!(" (absent: {restored}, existing: {})", overwritten + kept),
+            };
             if is_queue(prefix) {
                 effect += ". They are a queue, whose jobs that were done since then RUN AGAIN";
             }
@@ -234,10 +257,6 @@ impl Restore {
         };
         self.confirm.ask(Some(client), effect)
     }
-}
-
-fn time(text: &str) -> std::result::Result<SystemTime, &'static str> {
-    api::parse_time(text).ok_or("expected a time with its offset, such as 2030-01-31T09:30:00Z, \"2030-01-31 09:30:00 UTC\" or 2030-01-31T10:30:00+01:00, or \"15m ago\"")
 }
 
 /// Whether a prefix has the form `_queues/NAME/`.
@@ -269,9 +288,9 @@ pub fn confirm_replacement(
 
 /// Checks a backup, and prints its summary.
 #[cfg(feature = "rocksdb")]
-pub fn verify(path: &Path, json: bool) -> Result<ExitCode> {
+pub fn verify(path: &Path, at: Option<SystemTime>, json: bool) -> Result<ExitCode> {
     let (bar, progress) = progress_bar::reported("verifying")?;
-    let verified = api::verify_backup(source(path)?, Some(progress)).wait();
+    let verified = api::verify_backup_at(source(path)?, at, Some(progress)).wait();
     bar.finish_and_clear();
     let info = verified?;
     report::eprint_line("The backup is complete and intact.");

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::SystemTime;
 
 use clap::Args;
 use kvcore::api::{self, Error, Inspection, Kind, Result};
 
 use super::backup;
-use crate::args::path;
+use crate::args::{path, time};
 use crate::logging;
 use crate::output::report;
 
@@ -34,6 +35,9 @@ pub struct Verify {
     /// A stopped node's data directory, a backup file or its URL, an archive, or - for a backup on stdin
     #[arg(value_name = "PATH", value_parser = path::parser())]
     dir: PathBuf,
+    /// For an archive: check its last state before this time, such as 2030-01-31T09:30:00Z or "15m ago"
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    at: Option<SystemTime>,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -41,12 +45,13 @@ pub struct Verify {
 
 impl Verify {
     pub fn run(self) -> Result<ExitCode> {
-        logging::init("off")?;
+        logging::init(if self.at.is_some() { "off,distkv::usage=warn" } else { "off" })?;
         if backup::is_stream(&self.dir)
+            || self.at.is_some()
             || api::is_archived(&self.dir)
             || self.dir.exists() && !self.dir.is_dir()
         {
-            return backup::verify(&self.dir, self.json);
+            return backup::verify(&self.dir, self.at, self.json);
         }
         if !self.dir.exists() {
             let missing =

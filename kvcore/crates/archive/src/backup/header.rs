@@ -28,6 +28,9 @@ pub fn revision_at(time_ms: u64) -> Revision {
 pub struct Header {
     /// The source cluster's id, in hexadecimal.
     pub cluster: String,
+    /// Its `cluster_name`, if it has one. Releases before 0.5.0 and salvages leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_name: Option<String>,
     /// When it was taken, in Unix milliseconds.
     pub created_ms: u64,
     /// The source cluster's root partitions, and its replication factor at the time.

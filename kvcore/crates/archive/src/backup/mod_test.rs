@@ -11,6 +11,7 @@ fn header() -> Header {
     Header {
         rules: Default::default(),
         cluster: format!("{:032x}", 7),
+        cluster_name: None,
         created_ms: 1_700_000_000_000,
         settings: ClusterConfig::default(),
         revision: 9,

@@ -39,6 +39,7 @@ impl Handler for Node {
             | Mutation::Commit { part: Part { writes: changes, .. }, .. } => {
                 let outcomes = changes.iter().map(|_| put()).collect();
                 let values = changes.into_iter().map(|change| match change {
+                    Change::Add { .. } => unreachable!("a batch has no adds"),
                     Change::Put { value, .. } => value,
                     delete @ Change::Delete { .. } => panic!("{delete:?}"),
                 });

@@ -36,7 +36,11 @@ impl AsyncClient {
     pub(crate) fn class(&self, request: &Request) -> Option<Class> {
         let RoutingMode::Routed(router) = &self.routing else { return None };
         let local = router.hosted(request.partition, request.freshness).is_some();
-        if local || request.timeout < MIN_TIMEOUT || request.bytes() > READ_BYTES {
+        if local
+            || self.snapshot.is_some()
+            || request.timeout < MIN_TIMEOUT
+            || request.bytes() > READ_BYTES
+        {
             return None;
         }
         let node = match router.read_host(request.freshness) {

@@ -86,7 +86,10 @@ impl AsyncClient {
             return Ok(reads.found);
         }
         let reads = reads.check()?;
-        if reads.views <= 1 || freshness.consistency == Consistency::Stale {
+        if reads.views <= 1
+            || self.snapshot.is_some()
+            || freshness.consistency == Consistency::Stale
+        {
             return Ok(reads.found);
         }
         let transaction =

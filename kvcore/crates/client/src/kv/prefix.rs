@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use kvcore_rpc::message;
-use kvcore_types::expiry::{ELECTIONS, Expiry, Fence, LOCKS};
-use kvcore_types::key_groups::QUEUES;
+use kvcore_types::expiry::{Expiry, Fence};
+use kvcore_types::key_groups::{RESERVED, is_reserved};
 use kvcore_types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
 
 use super::multi_key::Grouping;
@@ -19,9 +19,6 @@ use crate::operations::AsyncClient;
 
 /// Partitions counted concurrently.
 const CONCURRENCY: usize = 16;
-
-/// The prefixes of the keys that the library manages, in key order.
-const RESERVED: [&[u8]; 3] = [ELECTIONS, LOCKS, QUEUES];
 
 /// The keys that a bulk delete skips.
 #[derive(Clone, Copy)]
@@ -40,7 +37,7 @@ impl Keep {
         match self {
             Keep::Unnamed => false,
             Keep::Locks => Fence::is_lock_key(prefix),
-            Keep::LocksAndJobs => RESERVED.into_iter().any(|name| prefix.starts_with(name)),
+            Keep::LocksAndJobs => is_reserved(prefix),
         }
     }
 }

@@ -465,7 +465,7 @@ pub fn key_range(prefix: Bytes, start: Bytes, end: Option<Bytes>) -> (Bytes, Opt
 }
 
 /// The smallest key greater than `key`.
-pub(crate) fn key_after(key: &[u8]) -> Bytes {
+pub fn key_after(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 

@@ -15,13 +15,12 @@ use kvcore_rpc::message::{self, BackupReply, backup::Step};
 use kvcore_runtime::os::Owner;
 use kvcore_runtime::spawn_long;
 use kvcore_types::rate_limit::{RateLimiter, transfer_time};
-use kvcore_types::{Error, Kind, NodeId, Result};
+use kvcore_types::{Error, Kind, Result};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::operations::AsyncClient;
 use crate::retry;
-use crate::routing::mode::RoutingMode;
 
 /// How long a cut may pause writes. After `SHORT_PAUSES` attempts that needed longer, it doubles with each attempt.
 const FIRST_PAUSE_MS: u32 = 150;
@@ -254,11 +253,7 @@ impl AsyncClient {
     ) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
         let request = message::Backup { cut: cut.cut, node, step: Some(step), keeps_rules: true };
         let sent = retry::run(timeout, self.env.entropy.next_u64(), move |remaining| {
-            let peer = match &self.routing {
-                RoutingMode::Here(peer) => peer.clone(),
-                RoutingMode::Routed(router) => router.route_to(NodeId(node)),
-            };
-            peer.call(request.clone().into(), remaining)
+            self.peer_at(node).call(request.clone().into(), remaining)
         });
         sent.map(|reply| reply?.try_into()).boxed()
     }

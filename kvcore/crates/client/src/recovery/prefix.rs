@@ -14,14 +14,16 @@ use kvcore_rpc::message::{RestorePrefix, operate::Action};
 use kvcore_runtime::os::warn_of_usage;
 use kvcore_runtime::spawn_long;
 use kvcore_types::expiry::Expiry;
-use kvcore_types::key_groups::{Colocation, QUEUES};
+use kvcore_types::key_groups::{Colocation, QUEUES, is_reserved};
 use kvcore_types::queue::check_queue_prefix;
 use kvcore_types::transaction::{Check, Part};
-use kvcore_types::{Change, Error, Freshness, Kind, Result};
+use kvcore_types::{Change, Error, Freshness, Kind, Result, level};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use super::replace::{Replacement, SavedKeys};
 use super::restore::{Verified, cancelled, joined, verify};
+use super::source::Target;
 use crate::misuse::{Misuse, off_runtime};
 use crate::operations::AsyncClient;
 
@@ -29,14 +31,21 @@ use crate::operations::AsyncClient;
 const CHUNK_KEYS: usize = 1024;
 const CHUNK_BYTES: usize = 1024 * 1024;
 /// Writes in flight.
-const CONCURRENCY: usize = 128;
+pub(super) const CONCURRENCY: usize = 128;
 
 /// The options of restoring a prefix. Start from `default()`.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct PrefixRestoreOptions {
-    /// Whether keys that exist are replaced. Default: they are kept.
+    /// Whether the prefix becomes exactly as it was: keys that the backup lacks are deleted. Locks, elections, queues and leased
+    /// keys are left alone. Other writes to the prefix wait or fail until it is done, and after an error until it is repeated.
+    /// It refuses a salvage, and a prefix that the backup lacks.
+    pub replace: bool,
+    /// Whether keys that exist get the backup's values. Default: they are kept. It refuses a prefix with keys that the backup
+    /// lacks, unless `keep_newer` is set.
     pub overwrite: bool,
+    /// With `overwrite`: accept that those keys remain beside the older ones.
+    pub keep_newer: bool,
     /// Whether to count only, and write nothing.
     pub dry_run: bool,
     /// For an archive: restore from its last state before this time. Default: its latest.
@@ -57,12 +66,14 @@ pub struct RestoredPrefix {
     pub overwritten: u64,
     /// Keys that existed, and were left as they are.
     pub kept: u64,
+    /// With `replace`: keys that the backup lacks, and that were deleted.
+    pub deleted: u64,
     /// Keys of queues, which are left out because jobs that are done would run again, unless the prefix is `_queues/NAME/`.
     pub skipped: u64,
 }
 
 impl RestoredPrefix {
-    fn add(&mut self, existed: bool, overwrite: bool) {
+    pub(super) fn add(&mut self, existed: bool, overwrite: bool) {
         *match (existed, overwrite) {
             (false, _) => &mut self.restored,
             (true, true) => &mut self.overwritten,
@@ -71,10 +82,19 @@ impl RestoredPrefix {
     }
 }
 
-struct Entry {
-    key: Bytes,
-    value: Bytes,
-    expiry: Expiry,
+pub(super) struct Entry {
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+    /// `None` if it has expired, which only a replacement is told.
+    pub(super) expiry: Option<Expiry>,
+}
+
+/// Which records of the backup a restore takes.
+struct Selection {
+    prefix: Bytes,
+    /// The prefix is that of one queue.
+    is_queue: bool,
+    with_expired: bool,
 }
 
 impl AsyncClient {
@@ -90,19 +110,152 @@ impl AsyncClient {
         timeout: Duration,
     ) -> Result<RestoredPrefix> {
         self.limits.check_prefix(&prefix)?;
-        let PrefixRestoreOptions { overwrite, dry_run, progress, .. } = options.clone();
-        self.operate(
-            Action::RestorePrefix(RestorePrefix { prefix: prefix.clone(), overwrite, dry_run }),
-            timeout,
-        )
-        .await?;
-        // The thread stops when this future is dropped, and the queue with it.
-        let (chunks, mut queue) = mpsc::channel(1);
-        let sender = chunks.clone();
-        let report = progress.clone();
+        let PrefixRestoreOptions { replace, overwrite, dry_run, .. } = options;
+        if replace && is_reserved(&prefix) {
+            let message = "a restore does not replace locks, elections or queues; restore a queue without replace";
+            return Err(Error::invalid_argument(message));
+        }
+        let request = RestorePrefix { prefix: prefix.clone(), overwrite, dry_run, replace };
+        let target = Target::parse(&self.operate(Action::RestorePrefix(request), timeout).await?);
+        if replace {
+            let feature = "a restore that replaces";
+            level::require(self.feature_level(timeout).await?, level::SNAPSHOTS, feature)?;
+        }
+        let (verified, saved) = self.survey(path, &prefix, &options).await?;
+        if let Some(target) = target {
+            target.check(&verified.header).await?;
+        }
+        let counts = match replace {
+            true => {
+                self.replace_prefix(verified, &saved, prefix.clone(), &options, timeout).await?
+            }
+            false => {
+                if overwrite && !options.keep_newer && !saved.is_empty() {
+                    self.check_none_newer(&prefix, &saved, timeout).await?;
+                }
+                self.merge(verified, prefix.clone(), &options, timeout).await?
+            }
+        };
+        if Misuse::is_glob(&prefix) && counts == RestoredPrefix::default() {
+            Misuse::GlobInPrefix.warn_async().await;
+        }
+        Ok(counts)
+    }
+
+    /// Verifies the backup, and collects its keys under the prefix if the options need them.
+    async fn survey(
+        &self,
+        path: PathBuf,
+        prefix: &Bytes,
+        options: &PrefixRestoreOptions,
+    ) -> Result<(Verified, SavedKeys)> {
         let copy = Box::pin(kvcore_archive::download(&path, options.at)).await?;
-        let verifying = spawn_long(move || verify(&path, copy, &sender, report)).await?;
-        let verified = joined(verifying.await)?;
+        let collects = options.replace || options.overwrite && !options.keep_newer;
+        let prefix = prefix.clone();
+        let progress = options.progress.clone();
+        let time = self.time();
+        // The thread stops when this future is dropped, and the receiver with it.
+        let (sender, _receiver) = mpsc::channel::<()>(1);
+        let verifying = spawn_long(move || {
+            let mut saved = SavedKeys::default();
+            let verified = verify(&path, copy, &sender, progress, |header, records| {
+                let age_ms = header.age_ms(time.now_ms());
+                for record in records.iter().filter(|_| collects) {
+                    if record.key.starts_with(&prefix) && !is_reserved(record.key) {
+                        saved.add(record, age_ms);
+                    }
+                }
+            })?;
+            saved.sort();
+            Ok((verified, saved))
+        });
+        joined(verifying.await?.await)
+    }
+
+    /// An older counter beside newer rows would make the application overwrite those.
+    async fn check_none_newer(
+        &self,
+        prefix: &[u8],
+        saved: &SavedKeys,
+        timeout: Duration,
+    ) -> Result<()> {
+        match Replacement::new(self, true, timeout).delete_newer(prefix, saved).await? {
+            0 => Ok(()),
+            newer => {
+                let message = "the prefix has keys that the backup lacks, so overwriting would leave a mix of two states; \
+                               use replace (--replace) to go back to the backup, or keep_newer (--keep-newer) to accept the mix";
+                Err(Error::invalid_argument(message).with("newer_keys", newer))
+            }
+        }
+    }
+
+    async fn replace_prefix(
+        &self,
+        verified: Verified,
+        saved: &SavedKeys,
+        prefix: Bytes,
+        options: &PrefixRestoreOptions,
+        timeout: Duration,
+    ) -> Result<RestoredPrefix> {
+        if verified.header.salvaged {
+            let message = "the backup is a salvage, which may lack keys that replacing would delete; restore it without replace";
+            return Err(Error::invalid_argument(message));
+        }
+        if saved.is_empty() {
+            let message = "the backup has no key with this prefix, so replacing would delete all of them; check the prefix and the time, or delete the prefix instead";
+            return Err(Error::invalid_argument(message).with("prefix", prefix.escape_ascii()));
+        }
+        saved.check_sizes(&self.limits)?;
+        let rules = verified.header.rules.all().iter().filter(|rule| **rule != Colocation::QUEUES);
+        for rule in rules
+            .filter(|rule| rule.prefix.starts_with(&prefix) || prefix.starts_with(&rule.prefix))
+        {
+            self.restore_rule(rule, options.dry_run, timeout).await?;
+        }
+        let replacement = Replacement::new(self, options.dry_run, timeout);
+        let replaced = async {
+            replacement.close(prefix.clone()).await?;
+            // First, so that a size quota has room for the writes.
+            let deleted = replacement.delete_newer(&prefix, saved).await?;
+            let mut counts = RestoredPrefix { deleted, ..RestoredPrefix::default() };
+            let selection = Selection { prefix, is_queue: false, with_expired: true };
+            let (mut chunks, skipped) = self.read_selection(verified, selection, options).await?;
+            let mut leased = 0;
+            while let Some(chunk) = chunks.recv().await {
+                leased += replacement.restore(chunk, &mut counts).await?;
+            }
+            if leased > 0 {
+                let warning = format!(
+                    "{leased} keys of the backup are not restored, because they are leased now; revoke their leases, and run the restore again"
+                );
+                off_runtime(move || warn_of_usage(&warning)).await;
+            }
+            counts.skipped = skipped.await?;
+            replacement.open().await.map(|()| counts)
+        };
+        replaced.await.map_err(|error| match options.dry_run {
+            true => error,
+            // No step has a condition of its own.
+            false if error.kind() == Kind::Conflict => {
+                let message = "another restore of this prefix has taken over; do not repeat this one, which would undo it";
+                Error::new(Kind::Conflict, message)
+            }
+            false => {
+                let message = "the prefix may be replaced in part, and refuse writes; remove the cause, then run the restore again";
+                Error::new(error.kind(), message).because(error)
+            }
+        })
+    }
+
+    /// Restores the backup's keys beside the others.
+    async fn merge(
+        &self,
+        verified: Verified,
+        prefix: Bytes,
+        options: &PrefixRestoreOptions,
+        timeout: Duration,
+    ) -> Result<RestoredPrefix> {
+        let PrefixRestoreOptions { overwrite, dry_run, .. } = *options;
         let mut enclosing = None;
         for rule in verified.header.rules.all() {
             if *rule == Colocation::QUEUES {
@@ -117,22 +270,16 @@ impl AsyncClient {
         }
         let is_queue = check_queue_prefix(&prefix).is_ok()
             && verified.header.rules.contains(&Colocation::QUEUES);
-        let queue_prefix = is_queue.then(|| prefix.clone());
-        let is_glob = Misuse::is_glob(&prefix);
-        let time = self.time();
-        let reading =
-            spawn_long(move || select(verified, &prefix, is_queue, &time, &chunks, progress))
-                .await?;
+        let selection = Selection { prefix: prefix.clone(), is_queue, with_expired: false };
+        let (mut chunks, skipped) = self.read_selection(verified, selection, options).await?;
         let mut counts = RestoredPrefix::default();
-        while let Some(chunk) = queue.recv().await {
+        while let Some(chunk) = chunks.recv().await {
             if let Some(rule) = enclosing.take() {
                 self.restore_rule(&rule, dry_run, timeout).await?;
             }
-            let restored = match &queue_prefix {
-                Some(prefix) if !dry_run => {
-                    self.restore_jobs(prefix, chunk, overwrite, &mut counts, timeout).await
-                }
-                _ => self.restore_chunk(chunk, &options, &mut counts, timeout).await,
+            let restored = match is_queue && !dry_run {
+                true => self.restore_jobs(&prefix, chunk, overwrite, &mut counts, timeout).await,
+                false => self.restore_chunk(chunk, options, &mut counts, timeout).await,
             };
             restored.map_err(|error| {
                 match dry_run {
@@ -145,11 +292,24 @@ impl AsyncClient {
                 }
             })?;
         }
-        counts.skipped = joined(reading.await)?;
-        if is_glob && counts == RestoredPrefix::default() {
-            Misuse::GlobInPrefix.warn_async().await;
-        }
+        counts.skipped = skipped.await?;
         Ok(counts)
+    }
+
+    /// Starts the second pass. Returns its chunks, and the future of the number of keys that it has skipped. Its thread stops
+    /// when the receiver is dropped.
+    async fn read_selection(
+        &self,
+        verified: Verified,
+        selection: Selection,
+        options: &PrefixRestoreOptions,
+    ) -> Result<(mpsc::Receiver<Vec<Entry>>, impl Future<Output = Result<u64>> + use<>)> {
+        let (sender, chunks) = mpsc::channel(1);
+        let time = self.time();
+        let progress = options.progress.clone();
+        let reading =
+            spawn_long(move || select(verified, &selection, &time, &sender, progress)).await?;
+        Ok((chunks, async move { joined(reading.await) }))
     }
 
     /// Declares a rule of the backup. If the cluster rejects it, the keys are still restored, with a warning.
@@ -210,7 +370,7 @@ impl AsyncClient {
                 if !overwrite {
                     part.checks.push((part.checks.len() as u32, Check::absent(key.clone())));
                 }
-                part.expiries.set(part.writes.len(), expiry);
+                part.expiries.set(part.writes.len(), expiry.unwrap_or_default());
                 part.writes.push(Change::Put { key, value });
             }
         }
@@ -236,9 +396,9 @@ impl AsyncClient {
             }
             let Entry { key, value, expiry } = entry;
             let if_revision = (!overwrite).then_some(0);
-            let written = match expiry {
+            let written = match expiry.unwrap_or_default() {
                 Expiry::Never => self.put(key, value, if_revision, timeout).await.map(drop),
-                _ => self
+                expiry => self
                     .write((Change::Put { key, value }, expiry), None, if_revision, timeout)
                     .await
                     .map(drop),
@@ -260,8 +420,7 @@ impl AsyncClient {
 /// The second pass: sends the records with the prefix in chunks. Returns how many it has skipped. Blocks.
 fn select(
     verified: Verified,
-    prefix: &[u8],
-    is_queue: bool,
+    Selection { prefix, is_queue, with_expired }: &Selection,
     time: &ClusterTime,
     chunks: &mpsc::Sender<Vec<Entry>>,
     progress: Option<OnProgress>,
@@ -270,16 +429,19 @@ fn select(
     let mut chunk = Vec::new();
     let mut bytes = 0;
     let mut skipped = 0;
-    let visit = |records: &[Record<'_>]| {
+    let visit = |records: &[Record<'_>], age_ms| {
         for record in records.iter().filter(|record| record.key.starts_with(prefix)) {
+            let aged = record.aged(age_ms);
             if record.key.starts_with(QUEUES) && !is_queue {
-                skipped += 1;
+                skipped += u64::from(aged.is_some());
                 continue;
             }
-            let expiry = Expiry::new(
-                (record.ttl_ms > 0).then(|| Duration::from_millis(record.ttl_ms)),
-                None,
-            )?;
+            if *with_expired && is_reserved(record.key) || !with_expired && aged.is_none() {
+                continue;
+            }
+            let ttl =
+                |aged: Record<'_>| (aged.ttl_ms > 0).then(|| Duration::from_millis(aged.ttl_ms));
+            let expiry = aged.map(|aged| Expiry::new(ttl(aged), None)).transpose()?;
             let key = Bytes::copy_from_slice(record.key);
             let value = Bytes::copy_from_slice(record.value);
             bytes += key.len() + value.len();

@@ -42,19 +42,19 @@ pub(super) struct Verified {
 }
 
 impl Verified {
-    /// Reads the file again, block by block, without the keys that have expired. If it has changed since, the error ends with `consequence`. Blocks.
+    /// Reads the file again, block by block, each with the backup's present age. If it has changed since, the error ends with
+    /// `consequence`. Blocks.
     pub(super) fn reread(
         mut self,
         time: &ClusterTime,
         progress: Option<OnProgress>,
-        mut visit: impl FnMut(&[Record<'_>]) -> Result<()>,
+        mut visit: impl FnMut(&[Record<'_>], u64) -> Result<()>,
         consequence: &str,
     ) -> Result<()> {
         self.file.rewind()?;
         let size = self.info.file_bytes;
         let (_, id) = Reader::new(Box::new(self.file), size)?.read_all(&mut |records, read| {
-            let age_ms = self.header.age_ms(time.now_ms());
-            visit(&Vec::from_iter(records.iter().filter_map(|record| record.aged(age_ms))))?;
+            visit(records, self.header.age_ms(time.now_ms()))?;
             let mut overall = read;
             overall.done = size + read.done;
             overall.total = 2 * size;
@@ -92,7 +92,8 @@ impl AsyncClient {
         let thread_options = options.clone();
         let copy = Box::pin(kvcore_archive::download(&path, options.at)).await?;
         let verifying = spawn_long(move || {
-            let verified = verify(&path, copy, &sender, thread_options.progress.clone())?;
+            let verified =
+                verify(&path, copy, &sender, thread_options.progress.clone(), |_, _| ())?;
             let access = verified.header.restored_access(&thread_options)?;
             Ok((access, verified.header.restored_settings(), verified))
         })
@@ -153,7 +154,7 @@ impl AsyncClient {
         })
     }
 
-    async fn feature_level(&self, timeout: Duration) -> Result<FeatureLevel> {
+    pub(super) async fn feature_level(&self, timeout: Duration) -> Result<FeatureLevel> {
         #[derive(serde::Deserialize)]
         struct Status {
             level: FeatureLevel,
@@ -164,7 +165,7 @@ impl AsyncClient {
     }
 
     /// Runs a step at every partition. Returns how many still accept the backup's keys.
-    async fn step_all_partitions(
+    pub(super) async fn step_all_partitions(
         &self,
         partitions: u16,
         id: u64,
@@ -221,6 +222,7 @@ pub(super) fn verify<T>(
     copy: Option<File>,
     chunks: &mpsc::Sender<T>,
     progress: Option<OnProgress>,
+    mut visit: impl FnMut(&Header, &[Record<'_>]),
 ) -> Result<Verified> {
     if copy.is_none() && as_process(|| path.metadata()).is_ok_and(|found| !found.is_file()) {
         let message =
@@ -233,7 +235,8 @@ pub(super) fn verify<T>(
     };
     let reader = Reader::new(Box::new(file.try_clone()?), size)?;
     let header = reader.header().clone();
-    let (info, id) = reader.read_all(&mut |_, read| {
+    let (info, id) = reader.read_all(&mut |records, read| {
+        visit(&header, records);
         let mut overall = Progress::default();
         overall.done = read.done;
         overall.total = 2 * size;
@@ -253,9 +256,9 @@ fn split(
 ) -> Result<()> {
     let rules = verified.header.rules.clone();
     let send = |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled());
-    let visit = |records: &[Record<'_>]| {
+    let visit = |records: &[Record<'_>], age_ms| {
         let mut pending = BTreeMap::<u16, Vec<u8>>::new();
-        for record in records {
+        for record in records.iter().filter_map(|record| record.aged(age_ms)) {
             let partition = rules.token(record.key).partition(partitions).0;
             let chunk = pending.entry(partition).or_default();
             record.encode(chunk)?;

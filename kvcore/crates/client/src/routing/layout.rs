@@ -17,9 +17,22 @@ pub(crate) struct KnownLayout(Arc<Known>);
 struct Known {
     layout: RwLock<Layout>,
     has_routes: AtomicBool,
+    /// A snapshot's keys stay where they were at its instant.
+    is_fixed: AtomicBool,
 }
 
 impl KnownLayout {
+    /// The layout at a snapshot's instant.
+    pub(crate) fn of_snapshot(snapshot: &message::ReadSnapshotReply) -> KnownLayout {
+        let layout = KnownLayout::default();
+        layout.set_roots(snapshot.roots.try_into().unwrap_or(0));
+        layout.learn(snapshot.leaves.iter().copied());
+        layout.learn_rules(&snapshot.rules);
+        layout.0.has_routes.store(true, Ordering::Release);
+        layout.0.is_fixed.store(true, Ordering::Release);
+        layout
+    }
+
     /// `None` until the number of roots is known.
     pub(crate) fn get(&self) -> Option<Layout> {
         Some(self.0.layout.read().clone()).filter(|layout| layout.roots() > 0)
@@ -44,7 +57,7 @@ impl KnownLayout {
 
     /// Adopts a node's rules if they are newer.
     pub(crate) fn learn_rules(&self, rules: &[message::Colocation]) {
-        if !rules.is_empty() {
+        if !rules.is_empty() && !self.is_fixed() {
             let mut layout = self.0.layout.write();
             if rules.len() > layout.rules.all().len() {
                 layout.rules = convert::rules(rules);
@@ -69,9 +82,13 @@ impl KnownLayout {
     pub(crate) fn learn(&self, partitions: impl Iterator<Item = u32>) {
         for partition in partitions.map(convert::partition_id) {
             let unknown = |layout: &Layout| layout.roots() > 0 && !layout.knows(partition);
-            if unknown(&self.0.layout.read()) {
+            if unknown(&self.0.layout.read()) && !self.is_fixed() {
                 self.0.layout.write().add(partition);
             }
         }
+    }
+
+    fn is_fixed(&self) -> bool {
+        self.0.is_fixed.load(Ordering::Acquire)
     }
 }

@@ -4,11 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kvcore_types::command::integer;
 use kvcore_types::expiry::Expiry;
 use kvcore_types::transaction::{Check, Part, within};
-use kvcore_types::{Change, Result, Revision, limits};
+use kvcore_types::{Change, Error, Outcome, Result, Revision, limits};
+
+use crate::operations::unexpected;
 
 /// A key's value and revision; `None` if it is absent.
 pub(super) type Read = Option<(Bytes, Revision)>;
@@ -23,6 +27,10 @@ pub(super) struct Buffer {
     pub(super) ranges: Vec<Range>,
     /// `None` deletes.
     writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The amounts to add to keys whose value the attempt has not seen.
+    adds: BTreeMap<Bytes, i64>,
+    /// Why an add could not be applied to a value that was read later. The commit must fail with it.
+    pub(super) failed_add: Option<Arc<Error>>,
     /// Only for writes that have an expiry.
     expiries: BTreeMap<Bytes, Expiry>,
     /// Bytes of the keys and values in `reads`, and the weight of `writes`.
@@ -63,7 +71,46 @@ impl Buffer {
         let bytes = self.read_bytes + reads.iter().map(size).sum::<usize>();
         limits::check_transaction_reads(self.reads.len() + reads.len(), bytes)?;
         self.read_bytes = bytes;
+        let added = reads.iter().map(|(key, _)| key).filter(|key| self.adds.contains_key(*key));
+        let added = Vec::from_iter(added.cloned());
         self.reads.extend(reads);
+        self.write_sums(added)
+    }
+
+    /// Turns the adds to keys that have been read into puts.
+    fn write_sums(&mut self, keys: Vec<Bytes>) -> Result<()> {
+        for key in keys {
+            if let Some(&by) = self.adds.get(&key)
+                && let Err(error) = self.increment(key, by, Expiry::Keep)
+            {
+                self.failed_add = Some(Arc::new(error.duplicate()));
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds to a key whose value is known, and returns the sum.
+    pub(super) fn increment(&mut self, key: Bytes, by: i64, expiry: Expiry) -> Result<i64> {
+        let current = self.lookup(&key).flatten().map_or(Some(0), |value| integer(&value));
+        let current = current.ok_or_else(|| refusal(Outcome::NotAnInteger))?;
+        let sum = current.checked_add(by).ok_or_else(|| refusal(Outcome::Overflow))?;
+        self.write(key, Some(sum.to_string().into()), expiry).map(|()| sum)
+    }
+
+    /// Adds to a key without reading it.
+    pub(super) fn add(&mut self, key: Bytes, by: i64) -> Result<()> {
+        if self.lookup(&key).is_some() {
+            return self.increment(key, by, Expiry::Keep).map(drop);
+        }
+        let earlier = self.adds.get(&key).copied();
+        let by = by.checked_add(earlier.unwrap_or(0)).ok_or_else(|| refusal(Outcome::Overflow))?;
+        if earlier.is_none() {
+            let bytes = self.write_bytes + change(&key, None).weight();
+            limits::check_transaction_writes(self.writes.len() + self.adds.len() + 1, bytes)?;
+            self.write_bytes = bytes;
+        }
+        self.adds.insert(key, by);
         Ok(())
     }
 
@@ -82,7 +129,7 @@ impl Buffer {
                 (a.0.min(b.0), a.1.zip(b.1).map(|(one, other)| one.max(other)))
             });
         self.ranges.push(merged);
-        Ok(())
+        self.write_sums(in_range(&self.adds, range).map(|(key, _)| key.clone()).collect())
     }
 
     /// The pairs that the attempt sees in a scanned range.
@@ -102,12 +149,12 @@ impl Buffer {
     pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>, expiry: Expiry) -> Result<()> {
         let weight = |value: &Option<Bytes>| change(&key, value.as_ref()).weight();
         let replaced = self.writes.get(&key).map(weight);
-        let bytes = self.write_bytes - replaced.unwrap_or(0) + weight(&value);
-        limits::check_transaction_writes(
-            self.writes.len() + usize::from(replaced.is_none()),
-            bytes,
-        )?;
+        let dropped = replaced.or_else(|| self.adds.contains_key(&key).then(|| weight(&None)));
+        let bytes = self.write_bytes - dropped.unwrap_or(0) + weight(&value);
+        let count = self.writes.len() + self.adds.len() + usize::from(dropped.is_none());
+        limits::check_transaction_writes(count, bytes)?;
         self.write_bytes = bytes;
+        self.adds.remove(&key);
         let earlier = replaced.map(|_| self.expiries.get(&key).copied().unwrap_or_default());
         let expiry = earlier.map_or(expiry, |earlier| expiry.following(earlier));
         match expiry {
@@ -126,10 +173,16 @@ impl Buffer {
         let ranges =
             self.ranges.iter().map(|(start, end)| Check::range(start.clone(), end.clone()));
         let writes = self.writes.iter().map(|(key, value)| change(key, value.as_ref()));
+        let adds = self.adds.iter().map(|(key, &by)| Change::Add { key: key.clone(), by });
+        let writes = writes.chain(adds);
         let expiries =
             self.writes.keys().map(|key| self.expiries.get(key).copied().unwrap_or_default());
         Part { expiries: expiries.collect(), ..Part::new(keys.chain(ranges), writes.collect()) }
     }
+}
+
+fn refusal(outcome: Outcome) -> Error {
+    outcome.into_result().err().unwrap_or_else(unexpected)
 }
 
 fn change(key: &Bytes, value: Option<&Bytes>) -> Change {
@@ -145,6 +198,24 @@ mod tests {
 
     fn pair(key: &'static str, revision: Revision) -> (Bytes, Read) {
         (key.into(), Some((revision.to_string().into(), revision)))
+    }
+
+    #[test]
+    fn an_add_is_no_read_until_its_key_is_read() {
+        let mut buffer = Buffer::default();
+        for key in ["blind", "blind", "got", "scanned", "replaced"] {
+            buffer.add(key.into(), 2).unwrap();
+        }
+        buffer.record(vec![pair("got", 5)]).unwrap();
+        buffer.record_range(&("s".into(), None), Vec::new()).unwrap();
+        buffer.write("replaced".into(), None, Expiry::Never).unwrap();
+        buffer.add("replaced".into(), 1).unwrap();
+        let put = |key: &'static str, value: &'static str| change(&key.into(), Some(&value.into()));
+        let add = Change::Add { key: "blind".into(), by: 4 };
+        let part = buffer.part();
+        assert_eq!(part.writes, [put("got", "7"), put("replaced", "1"), put("scanned", "2"), add]);
+        assert_eq!(part.checks.len(), 2);
+        assert_eq!(buffer.write_bytes, part.writes.iter().map(Change::weight).sum::<usize>());
     }
 
     #[test]

@@ -1,12 +1,10 @@
-//! An increment inside a transaction: a read and a buffered write.
+//! Sums inside a transaction: an increment is a read and a buffered write, and an add only a write.
 
 use bytes::Bytes;
-use kvcore_types::command::integer;
+use kvcore_types::Result;
 use kvcore_types::expiry::TtlOptions;
-use kvcore_types::{Outcome, Result};
 
-use super::Transaction;
-use crate::operations::unexpected;
+use super::{Transaction, ended};
 
 impl Transaction {
     /// Adds to the integer that a key holds, and returns the sum. By default the key keeps its expiry.
@@ -19,16 +17,23 @@ impl Transaction {
             let expiry = options.for_increment()?;
             self.get_many(std::slice::from_ref(&key)).await?;
             // Under one lock, because other increments of this attempt may run at the same time.
-            self.with(|buffer| {
-                let refused =
-                    |outcome: Outcome| outcome.into_result().err().unwrap_or_else(unexpected);
-                let current =
-                    buffer.lookup(&key).flatten().map_or(Some(0), |value| integer(&value));
-                let current = current.ok_or_else(|| refused(Outcome::NotAnInteger))?;
-                let sum = current.checked_add(by).ok_or_else(|| refused(Outcome::Overflow))?;
-                buffer.write(key, Some(sum.to_string().into()), expiry).map(|()| sum)
-            })
+            self.with(|buffer| buffer.increment(key, by, expiry))
         };
         sum.await.inspect_err(|error| self.fail(error.duplicate()))
+    }
+
+    /// Adds to the integer that a key holds when the transaction commits. The key keeps its expiry.
+    ///
+    /// # Errors
+    /// As [`write`](Transaction::write).
+    pub fn add(&self, key: Bytes, by: i64) -> Result<()> {
+        let mut state = self.state.lock();
+        let state = state.as_mut().ok_or_else(ended)?;
+        (self.client.limits.check_key(&key))
+            .and_then(|()| self.before_write(&mut state.calls))
+            .and_then(|()| state.buffer.add(key, by))
+            .inspect_err(|error| {
+                state.refused.get_or_insert_with(|| error.duplicate());
+            })
     }
 }

@@ -47,6 +47,7 @@ impl Transaction {
         writes.into_iter().enumerate().try_for_each(|(index, write)| match write {
             Change::Put { key, value } => self.write_with(key, Some(value), expiries.of(index)),
             Change::Delete { key } => self.write(key, None),
+            Change::Add { key, by } => self.add(key, by),
         })
     }
 

@@ -4,6 +4,7 @@
 
 use kvcore_types::{Error, Kind, Result};
 
+use super::rerun::Source;
 use super::{Transaction, ended};
 
 /// The number of calls that suggests a loop. Other functions pay for no validation, and learn of a conflict at the commit.
@@ -21,7 +22,7 @@ pub(super) struct Calls {
     pub(super) conflict: Option<Error>,
 }
 
-fn outdated() -> Error {
+pub(super) fn outdated() -> Error {
     Error::new(
         Kind::Conflict,
         "the transaction's reads are out of date; let this error leave the function, which then runs again",
@@ -46,7 +47,9 @@ impl Transaction {
             calls.validated_at = calls.reads;
             state.buffer.clone()
         };
-        match Box::pin(self.validate(&buffer, &buffer.part())).await {
+        // On a snapshot, a loop that waits for another's write would never end.
+        let present = Transaction { source: Source::Present, ..self.clone() };
+        match Box::pin(present.validate(&buffer, &buffer.part())).await {
             Err(conflict) if conflict.failed_check().is_some() => {
                 self.state.lock().as_mut().ok_or_else(ended)?.calls.conflict = Some(conflict);
                 Err(outdated())

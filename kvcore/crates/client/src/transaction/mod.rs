@@ -4,9 +4,9 @@
 //! - `commit` sends them as one request.
 //! - `validate` checks the reads of an attempt that writes nothing, using `deletion_counts`.
 //! - `multi_read` validates a plain multi-key read in the same way.
-//! - `reserve` waits for its turn after a conflict.
+//! - `reserve` waits for its turn after a conflict, and `rerun` gives a function that only reads a snapshot instead.
 //! - `jobs` enqueues and acknowledges.
-//! - `increment` adds to an integer, with a read and a buffered write.
+//! - `increment` adds to an integer, with a read or without.
 //! - `unfinished` refuses a commit that would miss the write of a call.
 //! - `loops` ends a function that loops on inconsistent reads.
 //!
@@ -20,6 +20,7 @@ mod increment;
 mod jobs;
 mod loops;
 mod multi_read;
+mod rerun;
 mod reserve;
 mod unfinished;
 mod validate;
@@ -38,6 +39,7 @@ use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
 use self::commit::{Ticket, fenced, nothing_applied};
+use self::rerun::Source;
 use super::kv::multi_key::Grouping;
 use super::kv::scan::{Query, Scan, key_after};
 use super::operations::AsyncClient;
@@ -62,6 +64,7 @@ pub struct Transaction {
     last_conflict: Option<Arc<Error>>,
     /// Whether a conflict leads to another attempt.
     retries: bool,
+    source: Source,
     /// `None` once the attempt has ended.
     state: Arc<Mutex<Option<State>>>,
 }
@@ -102,6 +105,7 @@ impl AsyncClient {
             conflicts: 0,
             last_conflict: None,
             retries: true,
+            source: Source::Present,
             state: Arc::new(Mutex::new(Some(State::default()))),
         }
     }
@@ -143,7 +147,7 @@ impl Transaction {
 
     /// The error of a failed read.
     fn read_failed(&self, error: Error) -> Error {
-        self.or_conflict(nothing_applied(error))
+        self.unless_snapshot_failed(self.or_conflict(nothing_applied(error)))
     }
 
     /// The values of keys, in order.
@@ -165,15 +169,16 @@ impl Transaction {
     }
 
     async fn read(&self, keys: &[Bytes]) -> Result<Vec<Read>> {
-        let client = &self.client;
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (client, timeout) = self.reader()?;
         let linearizable = Freshness::default();
         let found = match keys {
-            [] => return Ok(Vec::new()),
-            [key] => vec![client.get(key.clone(), linearizable, self.remaining()?).await],
+            [key] => vec![client.get(key.clone(), linearizable, timeout).await],
             _ => {
-                let found = client
-                    .get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, self.remaining()?)
-                    .await;
+                let found =
+                    client.get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, timeout).await;
                 found.map_err(|error| self.read_failed(error))?
             }
         };
@@ -230,9 +235,9 @@ impl Transaction {
     ) -> Result<Vec<(Bytes, Read)>> {
         let (start, end) = range.clone();
         let limit = Some(wanted.min(limits::READ_KEYS + 1) as u64);
-        let timeout = self.remaining()?;
+        let (client, timeout) = self.reader()?;
         let query = Query { start, end, reverse, limit, timeout, ..Query::default() };
-        let mut scan = Scan::new(self.client.clone(), query);
+        let mut scan = Scan::new(client.clone(), query);
         let mut pairs = Vec::new();
         let mut bytes = 0;
         loop {
@@ -257,6 +262,23 @@ impl Transaction {
         self.write_with(key, value, Expiry::Never)
     }
 
+    /// Reads a key, and buffers a put if it is absent.
+    ///
+    /// # Errors
+    /// `Conflict` if it exists, which does not fail the commit; as [`get_many`](Transaction::get_many) and
+    /// [`write`](Transaction::write), which do.
+    pub async fn put_if_absent(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Result<()> {
+        let read = self.get_many(std::slice::from_ref(&key)).await;
+        read.inspect_err(|error| self.fail(error.duplicate()))?;
+        // Under one lock, because other calls of this attempt may run at the same time.
+        let mut state = self.state.lock();
+        let state = state.as_mut().ok_or_else(ended)?;
+        if state.buffer.lookup(&key).flatten().is_some() {
+            return Err(Error::new(Kind::Conflict, "the condition failed: the key exists"));
+        }
+        self.buffer_write(state, key, Some(value), expiry)
+    }
+
     /// Makes the commit depend on a lock.
     ///
     /// # Errors
@@ -276,9 +298,17 @@ impl Transaction {
     /// # Errors
     /// As [`write`](Transaction::write).
     pub fn write_with(&self, key: Bytes, value: Option<Bytes>, expiry: Expiry) -> Result<()> {
-        let mut state = self.state.lock();
+        self.buffer_write(self.state.lock().as_mut().ok_or_else(ended)?, key, value, expiry)
+    }
+
+    fn buffer_write(
+        &self,
+        state: &mut State,
+        key: Bytes,
+        value: Option<Bytes>,
+        expiry: Expiry,
+    ) -> Result<()> {
         let limits = &self.client.limits;
-        let state = state.as_mut().ok_or_else(ended)?;
         (limits.check_key(&key))
             .and_then(|()| self.before_write(&mut state.calls))
             .and_then(|()| limits.check_value(value.as_deref().unwrap_or_default()))
@@ -299,6 +329,7 @@ impl Transaction {
     /// Ends the attempt without a request.
     pub fn close(&self) {
         *self.state.lock() = None;
+        self.close_snapshot();
     }
 
     /// Ends the attempt at once. The future validates its reads and, with `commit`, applies its writes. After a conflict
@@ -308,29 +339,32 @@ impl Transaction {
         commit: bool,
     ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
         let state = self.state.lock().take();
+        self.close_snapshot();
         let mut this = self.clone();
         async move {
             let State { buffer, calls, fences, jobs, mut reserved, refused, unfinished_calls } =
                 state.ok_or_else(ended)?;
+            let refused = refused.or_else(|| buffer.failed_add.as_deref().map(Error::duplicate));
             let refused = refused.or_else(|| unfinished::refusal(unfinished_calls));
             let part = buffer.part();
             let took = this.started.elapsed();
+            let has_written = !(part.writes.is_empty() && fences.is_empty());
             let finished = match (calls.conflict, refused) {
                 (Some(conflict), _) => Err(conflict),
                 (_, Some(refused)) if commit => {
-                    this.validate(&buffer, &part).await.and(Err(refused))
+                    this.confirm_reads(&buffer, &part).await.and(Err(refused))
                 }
-                _ if commit && !(part.writes.is_empty() && fences.is_empty()) => {
+                _ if commit && has_written => {
                     match fenced(part.clone(), &fences, |part| this.commit_with_jobs(part, &jobs))
                         .await
                     {
                         Err(error) if is_refusal(&error) => {
-                            this.validate(&buffer, &part).await.and(Err(error))
+                            this.confirm_reads(&buffer, &part).await.and(Err(error))
                         }
                         committed => committed,
                     }
                 }
-                _ => this.validate(&buffer, &part).await,
+                _ => this.confirm_reads(&buffer, &part).await,
             };
             let finished = match finished {
                 Err(conflict) if conflict.failed_check().is_some() && !this.retries => {
@@ -340,7 +374,18 @@ impl Transaction {
                 Err(conflict) if conflict.failed_check().is_some() => {
                     this.conflicts += 1;
                     this.last_conflict = Some(Arc::new(conflict));
-                    if this.wait_for_retry(&mut reserved, &part, MIN_RESERVATION + 3 * took).await {
+                    this.source = this.next_source(has_written, took).await;
+                    let is_ready = match this.source {
+                        Source::Snapshot(_) => {
+                            this.release(std::mem::take(&mut reserved)).await;
+                            true
+                        }
+                        _ => {
+                            this.wait_for_retry(&mut reserved, &part, MIN_RESERVATION + 3 * took)
+                                .await
+                        }
+                    };
+                    if is_ready {
                         this.started = Instant::now();
                         this.state =
                             Arc::new(Mutex::new(Some(State { reserved, ..State::default() })));

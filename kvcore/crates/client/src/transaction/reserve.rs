@@ -74,6 +74,9 @@ impl Transaction {
         hold: Duration,
         timeout: Duration,
     ) -> Option<bool> {
+        // An add causes no conflict, and reserving its key would delay all others who add to it.
+        let writes = part.writes.iter().filter(|write| !write.is_add()).cloned().collect();
+        let part = Part { checks: part.checks.clone(), writes, ..Part::default() };
         let mut parts = part.split(&self.client.layout(timeout).await.ok()?);
         let wanted: BTreeSet<_> = parts.keys().copied().collect();
         reserved.send_modify(|reserved| {

@@ -36,6 +36,7 @@ const SYNC_POLL: Duration = Duration::from_millis(10);
 /// Clocks that differ by more get a warning. At 300 s, nodes refuse each other.
 const SKEW_WARNING: Duration = Duration::from_secs(5);
 
+const REPLACING: &str = "a prefix refuses writes, because a restore is replacing it; if that was interrupted, run it again; the audit log and the error of a write name the prefix";
 const HALTED: &str = "`distkv recover` has stopped the responding node; unless that command is still running or has succeeded, run it again";
 const STOPPING: &str = "members with data are stopping, so every write waits for the archive until the others have their replicas";
 const STOPPED: &str = "the members with the data were stopping, and no longer answer; instances with the same archive as those recover by themselves if its record is final; otherwise start the old ones on their directories, or run `distkv recover` (docs/archive.md#stopping)";
@@ -188,6 +189,9 @@ pub(crate) async fn check(
         pongs.values().flat_map(|pong| pong.current.iter().copied().map(ReplicaId)).collect();
     let restoring = host.replicas().iter().find_map(|replica| replica.check_restored().err());
     problems.extend(restoring.map(|error| error.to_string()));
+    if pongs.values().any(|pong| pong.risks.as_ref().is_some_and(|risks| risks.frozen)) {
+        problems.push(REPLACING.into());
+    }
     let recovers = core.options.recovers();
     if cluster.process.halt.has_begun() {
         problems.push(HALTED.into());

@@ -36,6 +36,7 @@ pub(crate) fn local_risks(core: &Core) -> Risks {
         metadata_corrupt: core.disk.has_corrupt_metadata(),
         restarted_tasks: core.cluster.pool.restarts().recent(),
         failing_tasks: core.cluster.pool.restarts().failing(),
+        frozen: core.host.replicas().iter().any(|replica| replica.is_frozen()),
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) use self::process_state::ProcessState;
 pub(super) use self::round_trips::NEAR;
 use super::compaction::Compaction;
 use super::host::Host;
+use super::open_snapshots::OpenSnapshots;
 use super::outbox::Outbox;
 use super::pinned_views::PinnedViews;
 use super::poll_rate::PollRate;
@@ -55,6 +56,7 @@ pub(super) struct Core {
     pub(super) departed: Departed,
     pub(super) poll_rate: PollRate,
     pub(super) backups: PinnedViews,
+    pub(super) snapshots: OpenSnapshots,
     pub(super) quotas: QuotaUsage,
     pub(super) sampler: Sampler,
     pub(super) compaction: Compaction,

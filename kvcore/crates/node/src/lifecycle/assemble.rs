@@ -118,6 +118,7 @@ impl Joiner<'_> {
             departed: watch::Sender::new(None),
             poll_rate: Default::default(),
             backups: Default::default(),
+            snapshots: Default::default(),
             quotas: Default::default(),
             sampler: Default::default(),
             compaction: Default::default(),

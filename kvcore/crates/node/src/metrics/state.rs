@@ -11,6 +11,7 @@ use crate::admin::voters::Voters;
 use crate::context::{ClusterView, Core};
 use crate::health::report;
 use crate::host::Host;
+use crate::pinned_views::Purpose;
 
 /// Samples the node. Blocks.
 pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
@@ -108,7 +109,8 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("watch_subscriptions", led(&|replica| replica.watch_counts().0), "Keys and prefixes whose changes are journaled, summed over the partitions that this node leads."),
         ("watch_polls", led(&|replica| replica.watch_counts().1), "Requests that wait here for changes. Each serves up to 256 watches."),
         ("watch_journal_bytes", sum(&|replica| replica.watch_counts().2), "Size of the history kept for watches in this node's replicas."),
-        ("backups_in_progress", count(core.backups.len()), "Backups for which this node holds views."),
+        ("backups_in_progress", count(core.backups.count(Purpose::Backup)), "Backups for which this node holds views."),
+        ("open_snapshots", count(core.backups.count(Purpose::Snapshots)), "Instants for which this node holds views, because programs read them as snapshots."),
         ("last_backup_timestamp_seconds", Some(core.cluster.last_backup_ms().unwrap_or(0) / 1000), "When the last complete backup was taken; 0 if none is recorded."),
         ("size_quotas_reached", count(core.quotas.exceeded(&state.quotas)), "Prefixes that refuse writes because of their size quota."),
         ("keys_evicted_total", Some(core.quotas.evicted.load(Ordering::Relaxed)), "Keys that leaders here have evicted for size quotas."),

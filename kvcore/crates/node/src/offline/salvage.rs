@@ -182,6 +182,7 @@ impl Salvage {
         let header = Header {
             rules: rules.clone(),
             cluster: report.cluster.clone(),
+            cluster_name: None,
             created_ms: now_ms,
             settings,
             revision: summaries.iter().map(|summary| summary.revision).max().unwrap_or(0),

@@ -177,7 +177,12 @@ fn operate_text(action: &operate::Action) -> String {
             let prefix = quoted(&request.prefix);
             let overwrite = request.overwrite;
             let dry_run = request.dry_run;
-            format!("RestorePrefix (prefix: {prefix}, overwrite: {overwrite}, dry_run: {dry_run})")
+            let mode = if request.replace {
+                "replace: true".into()
+            } else {
+                format!("overwrite: {overwrite}")
+            };
+            format!("RestorePrefix (prefix: {prefix}, {mode}, dry_run: {dry_run})")
         }
         Recover(_) => "Recover".into(),
         // Not audited.

@@ -5,8 +5,10 @@
 
 use kvcore_client::prefix_end;
 use kvcore_rpc::convert;
-use kvcore_rpc::message::Commit;
+use kvcore_rpc::message::execute::Operation;
 use kvcore_rpc::message::request::Body;
+use kvcore_rpc::message::restore::Step;
+use kvcore_rpc::message::{Commit, Restore};
 use kvcore_rpc::operation::{Needs, describe};
 use kvcore_state::metadata::{Rights, State};
 use kvcore_types::access::{BACKUP_ROLE, Permission, Principal, ROOT_USER};
@@ -16,7 +18,7 @@ use kvcore_types::{Error, Kind, Result};
 use crate::admin::access;
 use crate::context::ClusterView;
 
-/// Authorizes a request, and scopes its session id to the user.
+/// Authorizes a request, and scopes its session ids to the user.
 pub(super) fn authorize(
     cluster: &ClusterView,
     principal: &Principal,
@@ -37,6 +39,14 @@ pub(super) fn authorize(
         .map_err(|error| error.with("user", rights.name))?;
     if let Body::Execute(execute) = request {
         execute.session = rights.session(execute.session);
+        if let Some(Operation::Restore(Restore {
+            backup: session,
+            step: Some(Step::Freeze(_) | Step::Thaw(_)),
+            ..
+        })) = &mut execute.operation
+        {
+            *session = rights.session(*session);
+        }
     }
     Ok(())
 }
@@ -61,6 +71,9 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
         require(allowed, "no read permission on the whole range; scan within one granted prefix")
     };
     let transaction = |commit: &Commit| {
+        // Whether an add overflows reveals the value.
+        let mut adds = commit.writes.iter().filter(|write| write.add.is_some());
+        adds.try_for_each(|write| covered(Permission::Read, &write.key))?;
         convert::part_of(commit)?.accesses().try_for_each(|access| match access {
             Access::Read(key) => covered(Permission::Read, key),
             Access::Write(key) => covered(Permission::Write, key),

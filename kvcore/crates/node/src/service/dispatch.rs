@@ -32,7 +32,7 @@ use super::ping::pong;
 use super::raft_messages::{confirm, replicate};
 use super::read_reservations::ReadReservations;
 use super::routes::routes;
-use super::{backup, forwarding, key_groups, kv, operator};
+use super::{backup, forwarding, key_groups, kv, operator, snapshots};
 use crate::admin;
 use crate::admin::{access, checks, upgrade};
 use crate::context::{Core, Departure};
@@ -204,7 +204,12 @@ impl Handlers {
                         Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
                         None => timeout,
                     };
-                    let mut executed = kv::run(&core.service, execute, permit, timeout).await;
+                    let mut executed = match execute.snapshot {
+                        Some(_) => {
+                            snapshots::reads::run(&core, execute, permit, timeout).boxed().await
+                        }
+                        None => kv::run(&core.service, execute, permit, timeout).await,
+                    };
                     if let Some(gate) = gate {
                         let failure = executed.as_ref().err().map(Error::kind);
                         executed = gate.pass(&core, failure).await.and(executed);
@@ -419,6 +424,10 @@ fn serve(
             async_reply(
                 async move { backup::serve(&core.service, &core.backups, args, timeout).await },
             )
+        }
+        request::Body::ReadSnapshot(args) => {
+            let owner = caller.origin.owner;
+            async_reply(async move { snapshots::serve(&core, owner, args, timeout).await })
         }
         request::Body::Colocate(args) => {
             async_reply(

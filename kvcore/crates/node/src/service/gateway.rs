@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use kvcore_client::{
-    AsyncClient, Attempt, Found, Grouping, Keep, Pair, Query, RoutingMode, Scan, WatchLimits,
-    key_range,
+    AsyncClient, Attempt, Found, Grouping, Keep, Pair, Query, RoutingMode, Scan, SnapshotId,
+    WatchLimits, key_range,
 };
 use kvcore_rpc::message::{self, batch_result, execute, get_many_result, request};
 use kvcore_rpc::{Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
@@ -106,7 +106,13 @@ impl Gateway {
         })
     }
 
-    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<OpenScan> {
+    /// Admits a scan. Returns its range, and the future that opens it.
+    fn open(
+        &self,
+        request: message::ScanRequest,
+        call: &Call,
+    ) -> Result<(message::Scan, impl Future<Output = Result<OpenScan>> + use<>)> {
+        let snapshot = request.snapshot.clone();
         let query = query(request, call.left())?;
         let slot = self.admit_scan(call)?;
         let (client, quota) = self.client_with_quota(call, usize::MAX);
@@ -116,7 +122,18 @@ impl Gateway {
             end: query.end.clone(),
             ..message::Scan::default()
         };
-        Ok(OpenScan { range, scan: Scan::new(client, query), quota, requested, _slot: slot })
+        Ok((range, async move {
+            let client = reader(client, &snapshot, query.timeout).await?;
+            Ok(OpenScan { scan: Scan::new(client, query), quota, requested, _slot: slot })
+        }))
+    }
+}
+
+/// The client itself, or one for the snapshot that a request names.
+async fn reader(client: AsyncClient, snapshot: &[u8], timeout: Duration) -> Result<AsyncClient> {
+    match snapshot {
+        [] => Ok(client),
+        id => Box::pin(client.borrow_snapshot(SnapshotId::decode(id)?, timeout)).await,
     }
 }
 
@@ -127,7 +144,6 @@ fn local(handler: Arc<dyn Handler>, origin: &Origin) -> Peer {
 
 /// An open scan and the resources that it holds.
 struct OpenScan {
-    range: message::Scan,
     scan: Scan,
     quota: Arc<ResponseQuota>,
     requested: Consistency,
@@ -233,8 +249,14 @@ fn problem(error: &Error) -> message::Problem {
     }
 }
 
-fn change(change: message::BatchChange) -> Change {
-    message::Change { key: change.key, value: change.value }.into()
+fn change(message::BatchChange { key, value, add }: message::BatchChange) -> Result<Change> {
+    match add {
+        None => Ok(message::Change { key, value, add: None }.into()),
+        Some(message::Addition { key: added, by }) if key.is_empty() && value.is_none() => {
+            Ok(Change::Add { key: added, by })
+        }
+        Some(_) => Err(Error::invalid_argument("a change with add must have no other field")),
+    }
 }
 
 pub(super) fn write_result(outcome: Result<Outcome>) -> message::BatchResult {
@@ -277,6 +299,7 @@ impl kvcore_rpc::Gateway for Gateway {
         let (client, _) = self.client_with_quota(&call, usize::MAX);
         async move {
             let freshness = freshness(request.consistency, request.nearest)?;
+            let client = reader(client, &request.snapshot, call.left()).await?;
             let found = client.get(request.key, freshness, call.left()).await?;
             let consistency = consistency_number(found.consistency);
             Ok(message::GetResponse { entry: entry(found), consistency })
@@ -335,6 +358,7 @@ impl kvcore_rpc::Gateway for Gateway {
         async move {
             let freshness = freshness(request.consistency, request.nearest)?;
             let grouping = Grouping::new(request.by_partition);
+            let client = reader(client, &request.snapshot, call.left()).await?;
             let found = client.get_many_by(grouping, request.keys, freshness, call.left()).await?;
             let results = found.into_iter().map(|found| {
                 let consistency =
@@ -352,7 +376,7 @@ impl kvcore_rpc::Gateway for Gateway {
 
     fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse> {
         self.with_client(call, |client, call| async move {
-            let changes = request.changes.into_iter().map(change).collect();
+            let changes = request.changes.into_iter().map(change).collect::<Result<_>>()?;
             let grouping = Grouping::new(request.by_partition);
             let attempt = request.attempt.map(attempt);
             let outcomes =
@@ -367,7 +391,7 @@ impl kvcore_rpc::Gateway for Gateway {
         call: Call,
     ) -> Reply<message::CommitResponse> {
         self.with_client(call, |client, call| async move {
-            let writes = request.writes.into_iter().map(change).collect();
+            let writes = request.writes.into_iter().map(change).collect::<Result<_>>()?;
             let part = Part::new(convert::checks(&request.checks)?, writes);
             let outcomes = client.commit(request.attempt.map(attempt), part, call.left()).await?;
             Ok(message::CommitResponse {
@@ -394,6 +418,7 @@ impl kvcore_rpc::Gateway for Gateway {
     fn count(&self, request: message::CountRequest, call: Call) -> Reply<message::CountResponse> {
         self.with_client(call, |client, call| async move {
             let freshness = freshness(request.consistency, request.nearest)?;
+            let client = reader(client, &request.snapshot, call.left()).await?;
             Ok(message::CountResponse {
                 count: client.count(request.prefix, freshness, call.left()).await?,
             })
@@ -417,24 +442,41 @@ impl kvcore_rpc::Gateway for Gateway {
         .boxed()
     }
 
+    fn take_snapshot(
+        &self,
+        _: message::TakeSnapshotRequest,
+        call: Call,
+    ) -> Reply<message::TakeSnapshotResponse> {
+        self.with_client(call, |client, call| async move {
+            let id = client.take_snapshot(call.left()).await?;
+            Ok(message::TakeSnapshotResponse { snapshot: id.encode().into() })
+        })
+    }
+
+    fn release_snapshot(
+        &self,
+        request: message::ReleaseSnapshotRequest,
+        call: Call,
+    ) -> Reply<message::ReleaseSnapshotResponse> {
+        self.with_client(call, |client, call| async move {
+            client.release_snapshot(SnapshotId::decode(&request.snapshot)?, call.left()).await?;
+            Ok(message::ReleaseSnapshotResponse {})
+        })
+    }
+
     fn scan(
         &self,
         request: message::ScanRequest,
         call: Call,
     ) -> BoxStream<'static, Result<message::ScanResponse>> {
-        let opened = match self.open(request, &call) {
-            Ok(opened) => opened,
+        let (range, opening) = match self.open(request, &call) {
+            Ok(admitted) => admitted,
             Err(error) => return stream::once(std::future::ready(Err(error))).boxed(),
         };
-        let operation = Some(execute::Operation::Scan(opened.range.clone()));
-        // The state is `None` at the end and after an error.
-        let pages = stream::unfold(Some(opened), |opened| async move {
-            let mut opened = opened?;
-            match opened.next().await {
-                Ok(page) => page.map(|page| (Ok(page), Some(opened))),
-                Err(error) => Some((Err(error), None)),
-            }
-        });
+        let operation = Some(execute::Operation::Scan(range));
+        let next = async |mut opened: OpenScan| Ok(opened.next().await?.map(|page| (page, opened)));
+        let pages =
+            opening.map_ok(move |opened| stream::try_unfold(opened, next)).try_flatten_stream();
         // `said` is set if the caller gave an explicit deadline.
         let pages = read_ahead(pages, call.said.then_some(call.deadline), SCAN_IDLE_TIMEOUT);
         // Pages are read ahead, so each is authorized again when sent: the permission may have been revoked.

@@ -47,9 +47,10 @@ fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<Pa
             Ok(layout.leaf_of(key))
         }
         Route::Changes(batch) => {
-            let changes = batch.changes.iter().map(|change| match &change.value {
-                Some(value) => Change::Put { key: &change.key, value },
-                None => Change::Delete { key: &change.key },
+            let changes = batch.changes.iter().map(|change| match (change.add, &change.value) {
+                (Some(by), _) => Change::Add { key: &change.key, by },
+                (None, Some(value)) => Change::Put { key: &change.key, value },
+                (None, None) => Change::Delete { key: &change.key },
             });
             limits.check_any_changes(&Vec::from_iter(changes))?;
             let keys = batch.changes.iter().map(|change| change.key.as_ref());
@@ -258,6 +259,7 @@ async fn write(
             execute::Operation::Commit(_)
             | execute::Operation::CommitExpiring(_)
             | execute::Operation::CommitKeeping(_)
+            | execute::Operation::CommitAdding(_)
             | execute::Operation::BatchExpiring(_)
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),

@@ -10,6 +10,7 @@
 //! - `transactions` runs two-phase commit, and `read_reservations` limits how long a reader blocks writers.
 //! - `coordination` serves TTLs, leases, locks, queues and watches.
 //! - `backup` serves backups, and `restore` restores into a running cluster.
+//! - `snapshots` serves reads of one instant.
 //! - `key_groups` declares rules, and `routes` builds the routing table for clients.
 //! - `operator` serves the queries and actions of operators, `overview` the status page, and `ping` the pings of members.
 //! - `fan_out` serves requests for a partition that has split.
@@ -39,5 +40,6 @@ mod replica_checks;
 pub(super) mod response_quota;
 mod restore;
 mod routes;
+mod snapshots;
 pub(super) mod transactions;
 mod typed_status;

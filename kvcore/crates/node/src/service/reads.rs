@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kvcore_rpc::convert;
 use kvcore_rpc::message::coordinate::Step;
 use kvcore_rpc::message::{self, execute, executed};
-use kvcore_state::partition::{Pair, ReadView, Replica, Span, Value};
+use kvcore_state::partition::{Pair, Replica, Span, Value};
 use kvcore_types::{Consistency, Error, Freshness, MemoryPermit, Result, limits};
 
 use super::coordination;
@@ -82,8 +82,8 @@ async fn find(
             check_absent(replica, &many.keys, achieved)?;
             // The keys are slices of the request packet and share its lifetime.
             let keys = many.keys.clone();
-            let values =
-                service.host.reads.lookups.read(move || values(&view, &keys, achieved)).await?;
+            let read = move || values(|key| view.get(key), &keys, achieved);
+            let values = service.host.reads.lookups.read(read).await?;
             Ok(executed::Result::Values(message::Values { values }))
         }
         Some(execute::Operation::Scan(scan)) => {
@@ -154,11 +154,15 @@ pub(super) fn value(found: Option<Value>, achieved: Consistency) -> message::Val
 }
 
 /// Reads the values of as many leading keys as fit in one response.
-fn values(view: &ReadView, keys: &[Bytes], achieved: Consistency) -> Result<Vec<message::Value>> {
+pub(super) fn values(
+    get: impl Fn(&[u8]) -> Result<Option<Value>>,
+    keys: &[Bytes],
+    achieved: Consistency,
+) -> Result<Vec<message::Value>> {
     let mut values = Vec::with_capacity(keys.len());
     let mut bytes = 0;
     for key in keys {
-        let found = value(view.get(key)?, achieved);
+        let found = value(get(key)?, achieved);
         bytes += found.value.len();
         if bytes > VALUES_BYTES && !values.is_empty() {
             break;

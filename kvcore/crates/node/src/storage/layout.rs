@@ -20,3 +20,8 @@ pub(crate) fn is_empty_dir(path: &Path) -> bool {
         entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
     })
 }
+
+/// Whether a directory has the files of a node. Blocks.
+pub fn has_data(dir: &Path) -> bool {
+    [LOG, STATE].iter().all(|name| dir.join(name).is_dir())
+}

@@ -35,6 +35,9 @@ impl From<Command> for message::Execute {
             Mutation::Increment { key, by } => {
                 Some(execute::Operation::Increment(message::Increment { key, by }))
             }
+            Mutation::Commit { part, priority, .. } if part.has_adds() => {
+                Some(execute::Operation::CommitAdding(commit(part, priority)))
+            }
             Mutation::Commit { part, priority, .. } if part.expiries.is_empty() => {
                 Some(execute::Operation::Commit(commit(part, priority)))
             }
@@ -57,6 +60,7 @@ impl From<Command> for message::Execute {
             rules: None,
             cache_lease: 0,
             in_process: false,
+            snapshot: None,
             owner: command.owner.0,
             operation,
         }
@@ -87,6 +91,7 @@ impl TryFrom<message::Execute> for Command {
             execute::Operation::Commit(commit)
             | execute::Operation::CommitExpiring(commit)
             | execute::Operation::CommitKeeping(commit)
+            | execute::Operation::CommitAdding(commit)
             | execute::Operation::BatchExpiring(commit) => Mutation::Commit {
                 part: part_of(&commit)?,
                 votes: None,
@@ -140,8 +145,14 @@ fn commit(part: Part, priority: Option<Priority>) -> message::Commit {
 /// # Errors
 /// As [`checks`].
 pub fn part_of(commit: &message::Commit) -> Result<Part> {
-    let writes = commit.writes.iter().cloned().map(Into::into).collect();
-    Ok(Part { expiries: expiries(&commit.expiries), ..Part::new(checks(&commit.checks)?, writes) })
+    let writes: Vec<Change> = commit.writes.iter().cloned().map(Into::into).collect();
+    let mut expiries = expiries(&commit.expiries);
+    for (index, write) in writes.iter().enumerate() {
+        if write.is_add() && expiries.of(index) == Expiry::Never {
+            expiries.set(index, Expiry::Keep);
+        }
+    }
+    Ok(Part { expiries, ..Part::new(checks(&commit.checks)?, writes) })
 }
 
 /// Decodes commit checks.
@@ -196,8 +207,9 @@ impl From<message::Priority> for Priority {
 impl From<Change> for message::Change {
     fn from(change: Change) -> message::Change {
         match change {
-            Change::Put { key, value } => message::Change { key, value: Some(value) },
-            Change::Delete { key } => message::Change { key, value: None },
+            Change::Put { key, value } => message::Change { key, value: Some(value), add: None },
+            Change::Delete { key } => message::Change { key, value: None, add: None },
+            Change::Add { key, by } => message::Change { key, value: None, add: Some(by) },
         }
     }
 }
@@ -205,8 +217,9 @@ impl From<Change> for message::Change {
 impl From<message::Change> for Change {
     fn from(change: message::Change) -> Change {
         match change {
-            message::Change { key, value: Some(value) } => Change::Put { key, value },
-            message::Change { key, value: None } => Change::Delete { key },
+            message::Change { key, add: Some(by), .. } => Change::Add { key, by },
+            message::Change { key, value: Some(value), .. } => Change::Put { key, value },
+            message::Change { key, .. } => Change::Delete { key },
         }
     }
 }

@@ -100,6 +100,7 @@ bodies! {
     SyncAccess -> AccessSynced,
     Backup -> BackupReply,
     Operate -> Operated,
+    ReadSnapshot -> ReadSnapshotReply,
 }
 
 /// The size of a message in a gRPC stream, with its prefix of five bytes.

@@ -61,6 +61,8 @@ service! {
         increment(IncrementRequest) -> IncrementResponse,
         count(CountRequest) -> CountResponse,
         delete_prefix(DeletePrefixRequest) -> DeletePrefixResponse,
+        take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse,
+        release_snapshot(ReleaseSnapshotRequest) -> ReleaseSnapshotResponse,
     }
 
     type ScanStream = BoxStream<'static, Result<message::ScanResponse, Status>>;

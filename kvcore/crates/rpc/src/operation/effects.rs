@@ -47,6 +47,7 @@ pub fn each_effect(execute: &Execute, visit: &mut dyn FnMut(&[u8], Effect)) {
         Operation::Commit(request)
         | Operation::CommitExpiring(request)
         | Operation::CommitKeeping(request)
+        | Operation::CommitAdding(request)
         | Operation::BatchExpiring(request) => {
             of_changes(&request.writes, &request.checks, visit);
         }
@@ -71,6 +72,7 @@ fn of_changes(changes: &[Change], checks: &[CommitCheck], visit: &mut dyn FnMut(
     let existing = LazyCell::new(|| BTreeSet::from_iter(checks.iter().filter_map(existing_key)));
     for change in changes {
         let effect = match &change.value {
+            _ if change.add.is_some() => Effect::Store,
             None => Effect::Exempt,
             // A consumer must be able to return its job to a full queue.
             Some(value)

@@ -76,6 +76,10 @@ pub fn describe(request: &Body) -> Description<'_> {
         Body::Route(_) => (counted(Label::Routes), User, Local, Control),
         Body::Describe(_) | Body::Check(_) => (counted(Label::Status), User, Local, Control),
 
+        // Each read is authorized by itself.
+        Body::ReadSnapshot(request) if request.owner.is_none() => (uncounted("read_snapshot"), User, Local, Waiting),
+        Body::ReadSnapshot(_) => (uncounted("read_snapshot"), Node, Local, Waiting),
+
         Body::Plan(_) => (admin("plan"), Admin, Local, Control),
         Body::ListAccess(_) => (admin("list_access"), Admin, Local, Control),
         Body::ChangeAccess(request) => (admin("change_access"), AdminAudited(Audit::Access(request)), Local, Control),
@@ -106,11 +110,11 @@ pub fn describe(request: &Body) -> Description<'_> {
             None => (counted(Label::Status), User, Local, Control),
         },
         Body::Backup(request) => {
-            use backup::Step::{Archived, Begin, Confirm, Inspect, Keep, LogStop, Pin, Read, ReadChanges, Resolve, Select, WriteRecord};
+            use backup::Step::{Archived, Begin, Confirm, Expire, Inspect, Keep, LogStop, Pin, Read, ReadChanges, Resolve, Select, View, WriteRecord};
             let permission = match request.step {
                 Some(Begin(_)) => Needs::BackupAudited(Audit::Text("Backup")),
                 Some(Read(_) | Keep(_)) | None => Needs::Backup,
-                Some(Pin(_) | Confirm(_) | Resolve(_)) => Node,
+                Some(Pin(_) | Confirm(_) | Resolve(_) | Expire(_) | View(_)) => Node,
                 Some(Inspect(_) | Select(_) | ReadChanges(_) | Archived(_) | WriteRecord(_) | LogStop(_)) => Node,
             };
             (uncounted("backup"), permission, Local, Control)
@@ -235,6 +239,7 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
         Operation::Commit(request)
         | Operation::CommitExpiring(request)
         | Operation::CommitKeeping(request)
+        | Operation::CommitAdding(request)
         | Operation::BatchExpiring(request) => {
             let is_batch = matches!(operation, Operation::BatchExpiring(_));
             let route = if is_batch { Part(request.partition, Some(request)) } else { Home(request) };
@@ -251,11 +256,11 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
         Operation::Participate(request) => (uncounted("transaction"), Node, Partition(request.partition), Ambiguous),
 
         Operation::Restore(request) => {
-            use restore::Step::{Begin, Check, Finish, Records};
+            use restore::Step::{Begin, Check, Finish, Freeze, Records, Thaw};
             let permission = match request.step {
                 // One audit record for each partition, and not for each block.
                 Some(Begin(_)) => AdminAudited(Audit::Restore(request.partition)),
-                Some(Check(_) | Records(_) | Finish(_)) | None => Admin,
+                Some(Check(_) | Records(_) | Finish(_) | Freeze(_) | Thaw(_)) | None => Admin,
             };
             (uncounted("restore"), permission, Partition(request.partition), Ambiguous)
         }
@@ -329,6 +334,7 @@ pub fn weight(execute: &Execute) -> usize {
             Operation::Commit(commit)
             | Operation::CommitExpiring(commit)
             | Operation::CommitKeeping(commit)
+            | Operation::CommitAdding(commit)
             | Operation::BatchExpiring(commit),
         ) => of_commit(commit),
         Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -14,7 +15,7 @@ use kvcore_types::{
     injected, limits,
 };
 
-use super::backup::{Changes, Restore, StopSignal};
+use super::backup::{Changes, Frozen, Restore, StopSignal};
 use super::entry::Entry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
@@ -37,6 +38,9 @@ pub(super) struct Partition {
     pub(super) journal: Journal,
     pub(super) queues: queues::apply::State,
     pub(super) restore: Restore,
+    pub(super) frozen: Frozen,
+    /// Whether that has a prefix, for other threads.
+    pub(super) is_frozen: Arc<AtomicBool>,
     pub(super) changes: Changes,
     /// The number of the last stop, and where the node learns of it.
     pub(super) stop: u64,
@@ -99,6 +103,8 @@ impl Partition {
             journal: Journal::new(group, Feed::default()),
             queues: Default::default(),
             restore: Restore::default(),
+            frozen: Frozen::default(),
+            is_frozen: Arc::default(),
             changes: Changes::default(),
             stop: 0,
             signal: StopSignal::default(),
@@ -192,6 +198,9 @@ impl Partition {
         if closed || misplaced || self.locks.blocks(mutation.accesses()) {
             return Ok(Outcome::Contended);
         }
+        if let Some(refused) = self.frozen.refusal(command) {
+            return Ok(refused);
+        }
         if let Some(refused) = self.conflict(mutation, batch)? {
             return Ok(refused);
         }
@@ -202,6 +211,7 @@ impl Partition {
                 let outcomes = changes.iter().map(|change| match change {
                     Change::Put { key, value } => self.put(key, value, batch),
                     Change::Delete { key } => self.delete(key, batch),
+                    Change::Add { .. } => Err(transactions::apply::misplaced_add()),
                 });
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
             }
@@ -327,8 +337,8 @@ impl Partition {
             Verdict::Fresh => {}
         }
         let outcome = self.change(command, batch)?;
-        // A contended command has changed nothing. Its retry has the same sequence number and must be evaluated again.
-        if !matches!(outcome, Outcome::Contended) {
+        // These have changed nothing. The retry has the same sequence number, and must be evaluated again.
+        if !matches!(outcome, Outcome::Contended | Outcome::Frozen(_)) {
             self.sessions.cache_response(command, outcome.clone(), batch)?;
         }
         Ok(outcome)
@@ -355,6 +365,7 @@ impl Apply for Partition {
         self.expiry.load(view.as_ref(), self.group)?;
         self.journal.load(view.as_ref())?;
         self.restore.load(view.as_ref(), self.group)?;
+        self.load_frozen(view.as_ref())?;
         self.split = split::apply::Record::read(view.as_ref(), self.group)?;
         self.set_key_groups(key_groups::apply::Record::read(view.as_ref(), self.group)?);
         self.tracker.loaded(self.split.sealed);

@@ -160,6 +160,6 @@ async fn read<T: Send + 'static>(
 fn deleted(change: Change<&[u8]>) -> Option<&[u8]> {
     match change {
         Change::Delete { key } => Some(key),
-        Change::Put { .. } => None,
+        Change::Put { .. } | Change::Add { .. } => None,
     }
 }

@@ -110,6 +110,7 @@ pub struct Replica {
     pub(super) key_groups: super::key_groups::apply::Shared,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
+    pub(super) is_frozen: Arc<AtomicBool>,
     pub(super) tracker: Tracker,
     pub(super) changes: super::backup::Changes,
     /// The operations that it has served as the leader.
@@ -137,6 +138,7 @@ impl Replica {
         // A random start, so that a count from another replica or an earlier run is not taken for one of this run.
         deletions.skip(env.entropy.next_u64());
         let restoring = apply.restore.flag();
+        let is_frozen = apply.is_frozen.clone();
         let tracker = apply.tracker.clone();
         let changes = apply.changes.clone();
         let key_groups = apply.shared_key_groups.clone();
@@ -194,6 +196,7 @@ impl Replica {
             expired_claims,
             key_groups,
             restoring,
+            is_frozen,
             tracker,
             changes,
             requests: AtomicU64::default(),

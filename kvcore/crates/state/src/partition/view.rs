@@ -214,7 +214,7 @@ impl ReadView {
     }
 }
 
-fn parse_page(Page { items, more }: Page) -> Result<(Vec<Pair>, bool)> {
+pub(super) fn parse_page(Page { items, more }: Page) -> Result<(Vec<Pair>, bool)> {
     let pairs = items.into_iter().map(|Item { key, value: stored, length }| {
         let key = records::user_key(&key)?;
         let left_out = length - stored.len();

@@ -27,6 +27,7 @@
 //!                           13 queue       0 | a queue's key prefix: its counts, and the ends of its lists
 //!                                          1 | a job's state key: its neighbours in a list
 //!                           14 stop        the number of the cluster's last stop
+//!                           15 frozen      the prefixes that restores are replacing
 //! ```
 //!
 //! An attempt is one try to commit a transaction: home partition u16 | index u64 | nonce u64.
@@ -62,6 +63,7 @@ const SPLIT: u8 = 11;
 const KEY_GROUPS: u8 = 12;
 const QUEUE: u8 = 13;
 const STOP: u8 = 14;
+const FROZEN: u8 = 15;
 
 /// The prefix of a group's user keys in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -256,6 +258,11 @@ pub fn stop(group: GroupId) -> Vec<u8> {
     meta(group, STOP)
 }
 
+/// The key of the prefixes that restores are replacing.
+pub fn frozen(group: GroupId) -> Vec<u8> {
+    meta(group, FROZEN)
+}
+
 /// The key of a queue's record.
 pub fn queue(group: GroupId, prefix: &[u8]) -> Vec<u8> {
     tagged(group, QUEUE, &[0], prefix)
@@ -298,7 +305,9 @@ pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
         (_, [WATCH, 2, ..]) => Subject::Journal,
         (_, [SESSION, ..]) => Subject::Session,
         (_, [TRANSACTION, 2, ..]) => Subject::Decision,
-        (_, [ELAPSED | RESTORE | KEY_GROUPS | STOP] | [WATCH, 0 | 1, ..]) => Subject::Partition,
+        (_, [ELAPSED | RESTORE | KEY_GROUPS | STOP | FROZEN] | [WATCH, 0 | 1, ..]) => {
+            Subject::Partition
+        }
         (_, [REPLICA | APPLIED | STATE | SPLIT] | [TRANSACTION, 0 | 1, ..]) => Subject::Group,
         _ => return None,
     })

@@ -80,7 +80,7 @@ kinds! {
 
 impl Kind {
     /// The kind's stable code; 0 means success.
-    pub fn code(self) -> u32 {
+    pub const fn code(self) -> u32 {
         self as u32
     }
 

@@ -119,6 +119,13 @@ impl Error {
         Error::new(Kind::Unavailable, "the partition is being split; retry")
     }
 
+    /// The error of a write to a prefix that a restore is replacing.
+    #[doc(hidden)]
+    pub fn frozen(prefix: &[u8]) -> Error {
+        let message = "a restore is replacing the keys with this prefix; wait for it, or if it was interrupted, run it again with the same prefix";
+        Error::new(Kind::Unavailable, message).with("prefix", prefix.escape_ascii()).blocked()
+    }
+
     /// The `Conflict` of a commit whose check has failed. `revision` is the key's, or `None` for a range.
     #[doc(hidden)]
     pub fn check_failed(check: u32, revision: Option<Revision>) -> Error {

@@ -45,4 +45,6 @@ reasons! {
     ClusterNamesDiffer = 4,
     /// A prefix has reached its size quota.
     SizeQuota = 5,
+    /// A snapshot has ended, so reading it again is futile.
+    SnapshotEnded = 6,
 }

@@ -16,6 +16,14 @@ use crate::ids::Revision;
 /// The prefix of the keys of all queues.
 pub const QUEUES: &[u8] = b"_queues/";
 
+/// The prefixes of the keys that the library manages, in key order.
+pub const RESERVED: [&[u8]; 3] = [ELECTIONS, LOCKS, QUEUES];
+
+/// Whether a key belongs to a lock, an election or a queue.
+pub fn is_reserved(key: &[u8]) -> bool {
+    RESERVED.iter().any(|prefix| key.starts_with(prefix))
+}
+
 /// Limited because every client and partition stores all rules. The rule for queues does not count.
 const RULES: usize = 256;
 const PREFIX_BYTES: usize = 256;

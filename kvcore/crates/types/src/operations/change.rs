@@ -20,21 +20,35 @@ pub enum Change<B = Bytes> {
         /// The key.
         key: B,
     },
+    /// Adds to the integer that the key holds as decimal text, and keeps its expiry. An absent key counts as 0. Only a commit
+    /// takes it, and its result is that of a put.
+    Add {
+        /// The key.
+        key: B,
+        /// The amount, which may be negative.
+        by: i64,
+    },
 }
 
 impl<B: AsRef<[u8]>> Change<B> {
     /// The key that is changed.
     pub fn key(&self) -> &B {
         match self {
-            Change::Put { key, .. } | Change::Delete { key } => key,
+            Change::Put { key, .. } | Change::Delete { key } | Change::Add { key, .. } => key,
         }
+    }
+
+    /// Whether it is an `Add`.
+    #[doc(hidden)]
+    pub fn is_add(&self) -> bool {
+        matches!(self, Change::Add { .. })
     }
 
     /// Its approximate size in a queue or a log entry, in bytes.
     pub fn weight(&self) -> usize {
         64 + match self {
             Change::Put { key, value } => key.as_ref().len() + value.as_ref().len(),
-            Change::Delete { key } => key.as_ref().len(),
+            Change::Delete { key } | Change::Add { key, .. } => key.as_ref().len(),
         }
     }
 }

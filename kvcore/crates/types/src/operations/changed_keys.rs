@@ -46,7 +46,10 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             | Coordination::Subscribe { .. }
             | Coordination::Unsubscribe(_)
             | Coordination::CancelSplit(_)
-            | Coordination::Restore(_, RestoreStep::Check) => Some(vec![]),
+            | Coordination::Restore(
+                _,
+                RestoreStep::Check | RestoreStep::Freeze(_) | RestoreStep::Thaw,
+            ) => Some(vec![]),
             Coordination::Restore(..) | Coordination::Seal(_) | Coordination::Declare(_) => None,
             // No holder of a read lease may answer without having applied it.
             Coordination::Stop(_) => None,

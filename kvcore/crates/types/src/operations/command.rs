@@ -223,7 +223,7 @@ fn detached(mut changes: Vec<Change>) -> Vec<Change> {
     for change in &mut changes {
         match change {
             Change::Put { key, value } => [key, value].into_iter().for_each(&mut copy),
-            Change::Delete { key } => copy(key),
+            Change::Delete { key } | Change::Add { key, .. } => copy(key),
         }
     }
     changes

@@ -126,6 +126,10 @@ pub enum RestoreStep<B = Bytes> {
     Records(B),
     /// Opens the partition to clients.
     Finish,
+    /// Closes a prefix to all writers but the session with the restore's id (level 19).
+    Freeze(B),
+    /// Undoes that.
+    Thaw,
 }
 
 /// A change to a lease.
@@ -170,7 +174,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
         64 + match self {
             Coordination::Acquire { key, value, .. } => bytes(key) + bytes(value),
             Coordination::SetTtl { key, .. } | Coordination::Increment { key, .. } => bytes(key),
-            Coordination::Restore(_, RestoreStep::Records(records)) => bytes(records),
+            Coordination::Restore(_, RestoreStep::Records(data) | RestoreStep::Freeze(data)) => {
+                bytes(data)
+            }
             Coordination::Lease(..)
             | Coordination::Restore(..)
             | Coordination::Seal(_)

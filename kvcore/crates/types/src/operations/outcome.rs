@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::change::Written;
-use super::transaction::{AttemptId, LEASE_CHECK};
+use super::transaction::{AttemptId, INTEGER_CHECK, LEASE_CHECK, OVERFLOW_CHECK};
 use crate::error::{Error, Kind};
 use crate::expiry::lease_ended;
 use crate::ids::{PartitionId, Revision};
@@ -94,6 +94,8 @@ pub enum Outcome {
     Claimed(JobId, Revision),
     /// These jobs were claimed, in this order.
     ClaimedMany(Vec<(JobId, Revision)>),
+    /// A restore is replacing this prefix of one of the keys. Nothing was changed, and the outcome is not cached.
+    Frozen(Vec<u8>),
 }
 
 impl From<Written> for Outcome {
@@ -126,19 +128,20 @@ impl Outcome {
                 let message = "the partition has too many leases, in total or of this caller; share a lease among keys, or use TTLs";
                 return Err(Error::new(Kind::TooLarge, message));
             }
-            Outcome::CheckFailed { check, revision } => {
-                return Err(Error::check_failed(check, revision));
-            }
             Outcome::Contended => return Err(Error::locked()),
             Outcome::Sealed => return Err(Error::sealed()),
-            Outcome::NotAnInteger => {
+            Outcome::NotAnInteger | Outcome::CheckFailed { check: INTEGER_CHECK, .. } => {
                 return invalid(
                     "the value is not a decimal integer of 64 bits; put one, or delete the key",
                 );
             }
-            Outcome::Overflow => {
+            Outcome::Overflow | Outcome::CheckFailed { check: OVERFLOW_CHECK, .. } => {
                 return invalid("the increment would overflow a signed 64-bit integer");
             }
+            Outcome::CheckFailed { check, revision } => {
+                return Err(Error::check_failed(check, revision));
+            }
+            Outcome::Frozen(prefix) => return Err(Error::frozen(&prefix)),
             _ => return Ok(self),
         };
         let kind = Kind::from_code(code).unwrap_or(Kind::Internal);

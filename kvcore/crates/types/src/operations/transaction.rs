@@ -126,9 +126,21 @@ impl<B: AsRef<[u8]>> Part<B> {
             * usize::from(layout.count())
     }
 
-    /// The partition that coordinates the transaction: that of the first write, or else of the first check.
+    /// Whether any write is an add.
+    pub fn has_adds(&self) -> bool {
+        self.writes.iter().any(Change::is_add)
+    }
+
+    /// The first add, or else the first write. The home takes no locks, so transactions that add to one key do not wait for
+    /// each other.
+    pub fn home_write(&self) -> Option<&Change<B>> {
+        self.writes.iter().find(|write| write.is_add()).or(self.writes.first())
+    }
+
+    /// The partition that coordinates the transaction: that of [`home_write`](Part::home_write), or else of the first check.
     pub fn home(&self, layout: &Layout) -> PartitionId {
-        match self.accesses().next() {
+        let written = self.home_write().map(|write| Access::Write(write.key().as_ref()));
+        match written.or_else(|| self.accesses().next()) {
             Some(Access::Read(key) | Access::Write(key) | Access::Range(key, _)) => {
                 layout.leaf_of(key)
             }
@@ -194,6 +206,10 @@ impl Priority {
 
 /// The index of the implicit check that the leases of a transaction's writes are alive.
 pub const LEASE_CHECK: u32 = u32::MAX;
+/// Those of the implicit checks that each key of an add holds an integer, and that each sum fits.
+pub const INTEGER_CHECK: u32 = u32::MAX - 1;
+/// See [`INTEGER_CHECK`].
+pub const OVERFLOW_CHECK: u32 = u32::MAX - 2;
 
 /// The prepare votes of a transaction's other partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

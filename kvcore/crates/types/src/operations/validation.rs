@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::transaction::{Check, Part};
 use crate::error::{Error, Kind, Result};
-use crate::expiry::check_expiry;
+use crate::expiry::{Expiry, check_expiry};
 use crate::limits::{
     BATCH_BYTES, BATCH_OPERATIONS, Limits, check_transaction_ranges, check_transaction_reads,
     check_transaction_writes, too_large,
@@ -23,6 +23,13 @@ impl Limits {
     /// Like `check_changes`, for borrowed keys and values too.
     #[doc(hidden)]
     pub fn check_any_changes<B: AsRef<[u8]>>(&self, changes: &[Change<B>]) -> Result<()> {
+        if changes.iter().any(Change::is_add) {
+            return Err(Error::invalid_argument("a batch cannot add; use a commit, or increment"));
+        }
+        self.check_sizes(changes)
+    }
+
+    fn check_sizes<B: AsRef<[u8]>>(&self, changes: &[Change<B>]) -> Result<()> {
         if changes.len() > BATCH_OPERATIONS {
             return Err(Error::new(Kind::TooLarge, "batch has too many operations")
                 .with("operations", changes.len())
@@ -60,8 +67,15 @@ impl Limits {
         check_transaction_reads(part.checks.len() - ranges, 0)?;
         check_transaction_writes(part.writes.len(), part.weight())?;
         for (index, expiry) in part.expiries.iter().enumerate() {
-            check_expiry(expiry, matches!(part.writes.get(index), Some(Change::Put { .. })))?;
+            match part.writes.get(index) {
+                Some(Change::Add { .. }) if matches!(expiry, Expiry::Never | Expiry::Keep) => {}
+                Some(Change::Add { .. }) => {
+                    let message = "an add keeps the key's expiry; omit the ttl or the lease";
+                    return Err(Error::invalid_argument(message));
+                }
+                write => check_expiry(expiry, matches!(write, Some(Change::Put { .. })))?,
+            }
         }
-        self.check_changes(&part.writes)
+        self.check_sizes(&part.writes)
     }
 }

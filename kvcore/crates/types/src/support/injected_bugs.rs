@@ -114,6 +114,8 @@ pub enum Bug {
     UnclosedEpoch,
     /// The partitions resume after a stop without a record that cancels it.
     UncancelledStop,
+    /// A snapshot shares a cut that has begun before its call.
+    EarlyCut,
 }
 
 /// Whether the bug is enabled.

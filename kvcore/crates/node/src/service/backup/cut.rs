@@ -1,6 +1,7 @@
 //! Takes a consistent cut: views of all partitions at one instant. Nothing is logged, so a failure leaves no state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
@@ -14,9 +15,8 @@ use kvcore_types::{Error, Kind, Result};
 
 use super::views::{self, MAX_PAUSE, malformed};
 use crate::admin::access;
-use crate::context::{ClusterView, KvService};
-use crate::host::Host;
-use crate::pinned_views::PinnedViews;
+use crate::context::KvService;
+use crate::pinned_views::{PinnedViews, Purpose};
 use crate::service::kv;
 
 /// Concurrent leader lookups.
@@ -25,17 +25,21 @@ const MAX_CONCURRENCY: usize = 64;
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cut in progress.
-struct Cut<'a> {
-    cluster: &'a ClusterView,
-    host: &'a Host,
+pub(in crate::service) struct Cut<'a> {
+    service: &'a KvService,
     backups: &'a PinnedViews,
-    id: u64,
-    /// The partitions that each node leads.
+    purpose: Purpose,
+    pub(in crate::service) id: u64,
+    pub(in crate::service) state: Arc<State>,
+    /// The leaves, and the node that leads each.
+    pub(in crate::service) partitions: Vec<u32>,
+    pub(in crate::service) holders: Vec<u64>,
+    /// The same by node.
     led: BTreeMap<u64, Vec<u32>>,
-    timeout: Duration,
+    pause: Duration,
 }
 
-/// Makes one attempt. Once writes may have been paused, a failure is a `Conflict`, so that the client backs off.
+/// Makes one attempt for a backup. Once writes may have been paused, a failure is a `Conflict`, so that the client backs off.
 pub(super) async fn take(
     service: &KvService,
     backups: &PinnedViews,
@@ -43,48 +47,19 @@ pub(super) async fn take(
     keeps_rules: bool,
     timeout: Duration,
 ) -> Result<BackupReply> {
-    access::sync(&service.cluster).await?;
-    let state = service.cluster.state();
-    if !keeps_rules && !state.key_groups.rules.is_empty() {
+    let pause = Duration::from_millis(pause_ms.into());
+    let cut = Cut::prepare(service, backups, Purpose::Backup, pause, timeout).await?;
+    if !keeps_rules && !cut.state.key_groups.rules.is_empty() {
         let message = "the cluster has key groups or queues, which this client would leave out of the backup; upgrade the client";
         return Err(Error::invalid_argument(message));
     }
-    // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
-    let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
-    let holders = leaders(service, partitions.clone(), timeout).await?;
-    let pause = Duration::from_millis(pause_ms.into()).min(MAX_PAUSE);
-    let timeout = pause + service.cluster.timers.for_network(STEP_TIMEOUT);
-    let cluster = &service.cluster;
-    let host = &service.host;
-    let id = service.env.entropy.next_u64();
-    let mut cut = Cut { cluster, host, backups, id, led: BTreeMap::new(), timeout };
-    (partitions.iter().copied())
-        .zip(&holders)
-        .for_each(|(partition, node)| cut.led.entry(*node).or_default().push(partition));
-    let created_ms = cluster.pool.time().now_ms();
-    let taken = async {
-        let revision = cut.take(pause_ms).await?;
-        access::sync(&service.cluster).await?;
-        let after = service.cluster.state();
-        match after.policy == state.policy && after.key_groups.rules == state.key_groups.rules {
-            true => Ok(revision),
-            false => Err(Error::new(
-                Kind::Unavailable,
-                "users, roles or key groups were changed meanwhile",
-            )),
-        }
-    };
-    let revision = match taken.await {
-        Ok(revision) => revision,
-        Err(error) => {
-            let release = cut.led.keys().map(|node| cut.send(*node, Step::Keep(false)));
-            release.collect::<FuturesUnordered<_>>().count().await;
-            return Err(error.into_kind(Kind::Conflict));
-        }
-    };
+    let created_ms = service.cluster.pool.time().now_ms();
+    let summaries = cut.pin().await;
+    let revision = cut.finish(summaries).await.map_err(|error| error.into_kind(Kind::Conflict))?;
+    let Cut { id, state, partitions, holders, .. } = cut;
     let header = header(service, &state, created_ms, revision);
     let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
-    Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
+    Ok(BackupReply { cut: id, header, holders, partitions, ..BackupReply::default() })
 }
 
 /// The header of a backup of the cluster with this metadata.
@@ -96,6 +71,7 @@ pub(in crate::service) fn header(
 ) -> Header {
     Header {
         cluster: service.cluster.id.to_string(),
+        cluster_name: service.options.cluster_name.clone(),
         created_ms,
         settings: state.current_config(),
         auto_split: state.scaling().auto_split,
@@ -128,26 +104,85 @@ async fn leader(service: &KvService, partition: u32, timeout: Duration) -> Resul
     Ok(convert::node_id(executed.leader).unwrap_or(service.cluster.node).0)
 }
 
-impl Cut<'_> {
-    /// Returns the highest revision counter.
-    async fn take(&self, pause_ms: u32) -> Result<u64> {
-        self.broadcast(&|led| Step::Pin(message::PinViews { partitions: led.to_vec(), pause_ms }))
-            .await?;
+impl<'a> Cut<'a> {
+    /// Finds the leaders. This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
+    pub(in crate::service) async fn prepare(
+        service: &'a KvService,
+        backups: &'a PinnedViews,
+        purpose: Purpose,
+        pause: Duration,
+        timeout: Duration,
+    ) -> Result<Cut<'a>> {
+        access::sync(&service.cluster).await?;
+        let state = service.cluster.state();
+        let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
+        let holders = leaders(service, partitions.clone(), timeout).await?;
+        let mut led = BTreeMap::<u64, Vec<u32>>::new();
+        for (partition, node) in partitions.iter().zip(&holders) {
+            led.entry(*node).or_default().push(*partition);
+        }
+        let id = service.env.entropy.next_u64();
+        let pause = pause.min(MAX_PAUSE);
+        let cut = Cut { service, backups, purpose, id, state, partitions, holders, led, pause };
+        if purpose == Purpose::Snapshots {
+            cut.broadcast(&|led| Step::Expire(cut.views_of(led))).await?;
+        }
+        Ok(cut)
+    }
+
+    /// Takes the view of a cluster's only partition, which needs none of the other steps.
+    pub(in crate::service) async fn view_alone(&self) -> Result<()> {
+        self.broadcast(&|led| Step::View(self.views_of(led))).await.map(drop)
+    }
+
+    /// Pauses writes, takes the views, and resumes the writes. After a failure they may stay paused until [`finish`](Cut::finish).
+    pub(in crate::service) async fn pin(&self) -> Result<Vec<Summary>> {
+        self.broadcast(&|led| Step::Pin(self.views_of(led))).await?;
         // The views represent this instant.
         let mut summaries = Vec::<Summary>::new();
         for reply in self.broadcast(&|_| Step::Confirm(true)).await? {
             summaries
                 .extend(postcard::from_bytes::<Vec<Summary>>(&reply.summaries).map_err(malformed)?);
         }
-        if summaries.len() != self.led.values().map(Vec::len).sum::<usize>() {
-            return Err(Error::new(Kind::Unavailable, "a view was lost"));
+        match summaries.len() == self.partitions.len() {
+            true => Ok(summaries),
+            false => Err(Error::new(Kind::Unavailable, "a view was lost")),
         }
-        let commits = commits(&summaries);
+    }
+
+    /// Completes the views and returns their highest revision counter, or else releases them.
+    pub(in crate::service) async fn finish(&self, summaries: Result<Vec<Summary>>) -> Result<u64> {
+        let resolved = async { self.resolve(&summaries?).await }.await;
+        if resolved.is_err() {
+            let release = self.led.keys().map(|node| self.send(*node, Step::Keep(false)));
+            release.collect::<FuturesUnordered<_>>().count().await;
+        }
+        resolved
+    }
+
+    async fn resolve(&self, summaries: &[Summary]) -> Result<u64> {
+        let commits = commits(summaries);
         if !commits.is_empty() {
             let commits = bytes::Bytes::from(postcard::to_stdvec(&commits).map_err(malformed)?);
             self.broadcast(&|_| Step::Resolve(commits.clone())).await?;
         }
+        access::sync(&self.service.cluster).await?;
+        let after = self.service.cluster.state();
+        if after.policy != self.state.policy
+            || after.key_groups.rules != self.state.key_groups.rules
+        {
+            let message = "users, roles or key groups were changed meanwhile";
+            return Err(Error::new(Kind::Unavailable, message));
+        }
         Ok(summaries.iter().map(|summary| summary.revision).max().unwrap_or(0))
+    }
+
+    fn views_of(&self, led: &[u32]) -> message::PinViews {
+        message::PinViews {
+            partitions: led.to_vec(),
+            pause_ms: self.pause.as_millis() as u32,
+            for_snapshots: self.purpose == Purpose::Snapshots,
+        }
     }
 
     /// Runs a step on all leader nodes concurrently. Returns at the first failure.
@@ -157,7 +192,9 @@ impl Cut<'_> {
     }
 
     fn send(&self, node: u64, step: Step) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
+        let KvService { cluster, host, .. } = self.service;
         let request = message::Backup { cut: self.id, node, step: Some(step), keeps_rules: true };
-        views::send(self.cluster, self.host, self.backups, request, self.timeout)
+        let timeout = self.pause + cluster.timers.for_network(STEP_TIMEOUT);
+        views::send(cluster, host, self.backups, request, timeout)
     }
 }

@@ -8,7 +8,7 @@
 
 pub(crate) mod capture;
 pub(super) mod cut;
-mod views;
+pub(super) mod views;
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use kvcore_archive::backup::{Block, Totals};
@@ -16,18 +16,18 @@ use tokio::time::Instant;
 
 use crate::context::ClusterView;
 use crate::host::Host;
-use crate::pinned_views::{PinnedViews, lost};
+use crate::pinned_views::{PinnedViews, Purpose, lost};
 use crate::service::forwarding;
 use crate::service::replica_checks::{checked_partition, handle_read_error};
 
 /// Maximum time that a backup may pause writes.
-pub(super) const MAX_PAUSE: Duration = Duration::from_secs(2);
+pub(in crate::service) const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// Reads the block of a view that begins at a key, and where the next one begins.
 type ReadBlock = fn(&Export, &[u8]) -> Result<(Block, Option<Bytes>)>;
 
 /// Runs a step on the request's target node.
-pub(super) fn send<'a>(
+pub(in crate::service) fn send<'a>(
     cluster: &'a ClusterView,
     host: &'a Host,
     backups: &'a PinnedViews,
@@ -58,6 +58,8 @@ pub(super) fn send<'a>(
             Step::LogStop(stop) => log_stop(host, stop).await?,
             Step::Confirm(_) => return confirm(backups, cut).await,
             Step::Pin(args) => pin(cluster, host, backups, cut, args).await?,
+            Step::Expire(args) => expire(host, args).await,
+            Step::View(args) => view_alone(host, backups, cut, args).await?,
             Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
             Step::Keep(true) => backups.with(cut, |_| ())?,
             Step::Keep(false) => backups.release(cut),
@@ -66,8 +68,9 @@ pub(super) fn send<'a>(
         Ok(BackupReply::default())
     };
     async move {
-        let timed_out =
-            |_| Err(Error::new(Kind::Timeout, "timed out waiting for a step of the backup"));
+        let timed_out = |_| {
+            Err(Error::new(Kind::Timeout, "timed out waiting for a step of a backup or snapshot"))
+        };
         let reply = tokio::time::timeout(timeout, sent).await.unwrap_or_else(timed_out);
         reply.map_err(|error| error.with("node", node))
     }
@@ -82,7 +85,7 @@ async fn pin(
     args: message::PinViews,
 ) -> Result<()> {
     let until = Instant::now() + Duration::from_millis(args.pause_ms.into()).min(MAX_PAUSE);
-    backups.open(cut)?;
+    backups.open(cut, if args.for_snapshots { Purpose::Snapshots } else { Purpose::Backup })?;
     let mut pinning = FuturesUnordered::new();
     for number in args.partitions {
         let partition = checked_partition(cluster.state().layout()?, number, std::iter::empty())?;
@@ -93,6 +96,25 @@ async fn pin(
         backups.with(cut, |views| views.pinned.push(pinned))?;
     }
     Ok(())
+}
+
+async fn expire(host: &Host, args: message::PinViews) {
+    let partitions = args.partitions.into_iter().map(convert::partition_id);
+    let replicas = Vec::from_iter(partitions.filter_map(|partition| host.replica(partition)));
+    join_all(Vec::from_iter(replicas.iter().map(|replica| replica.expire_before_snapshot()))).await;
+}
+
+async fn view_alone(
+    host: &Host,
+    backups: &PinnedViews,
+    cut: u64,
+    args: message::PinViews,
+) -> Result<()> {
+    let partition = args.partitions.first().copied().map(convert::partition_id);
+    let replica = partition.and_then(|partition| host.replica(partition)).ok_or_else(lost)?;
+    let view = replica.view_alone().await?;
+    backups.open(cut, Purpose::Snapshots)?;
+    backups.with(cut, |views| views.confirmed.push(view))
 }
 
 async fn confirm(backups: &PinnedViews, cut: u64) -> Result<BackupReply> {

@@ -84,7 +84,7 @@ pub(super) fn expiring_part(
                 None if value.is_some() => default,
                 None => Expiry::Never,
             };
-            (message::Change { key, value }.into(), expiry)
+            (message::Change { key, value, add: None }.into(), expiry)
         })
         .unzip();
     let part = Part::new(convert::checks(checks)?, writes);

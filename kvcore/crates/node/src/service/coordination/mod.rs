@@ -12,4 +12,4 @@ mod queues;
 mod requests;
 pub(crate) mod sweeper;
 
-pub(super) use requests::{partition_of, read_ttls, serve};
+pub(super) use requests::{partition_of, read_ttls, serve, ttls};

@@ -18,7 +18,7 @@ use kvcore_types::queue::check_queue_prefix;
 use kvcore_types::watch::{Filter, Journaled};
 use kvcore_types::{
     Command, Consistency, Error, Kind, Layout, Limits, MemoryPermit, Owner, PartitionId, Result,
-    limits,
+    Revision, limits,
 };
 
 use super::{leases, queues};
@@ -168,6 +168,16 @@ pub(in crate::service) async fn read_ttls(
     check_absent(replica, &keys, wanted)?;
     let read = move || keys.iter().map(|key| view.expiry(key)).collect::<Result<Vec<_>>>();
     let found = service.host.reads.lookups.read(read).await?;
+    ttls(service, found, |deadline| replica.time_until(deadline), wanted).await
+}
+
+/// The reply for keys with these revisions and expiries. It asks the homes of their leases.
+pub(in crate::service) async fn ttls(
+    service: &KvService,
+    found: Vec<Option<(Revision, Option<Expires>)>>,
+    time_until: impl Fn(u64) -> Duration,
+    wanted: Consistency,
+) -> Result<executed::Result> {
     let lease_ids = found.iter().filter_map(|found| match found {
         Some((_, Some(Expires::With(lease)))) => Some(*lease),
         _ => None,
@@ -176,7 +186,7 @@ pub(in crate::service) async fn read_ttls(
     let ttls = found.into_iter().map(|found| {
         let Some((revision, expires)) = found else { return message::KeyTtl::default() };
         let remaining = expires.map(|expires| match expires {
-            Expires::At(deadline) => replica.time_until(deadline),
+            Expires::At(deadline) => time_until(deadline),
             Expires::With(lease) => leases.get(&lease).copied().unwrap_or_default(),
         });
         Ttl { revision, remaining, leased: matches!(expires, Some(Expires::With(_))) }.into()

@@ -38,7 +38,10 @@ pub(in crate::service) async fn earlier_result(
 fn routing_key(execute: &message::Execute) -> Option<&[u8]> {
     match describe_execute(execute).route {
         Route::Key(key) | Route::KeyValue(key, _) => Some(key),
-        Route::Home(commit) => Some(&commit.writes.first()?.key),
+        Route::Home(commit) => {
+            let added = commit.writes.iter().find(|write| write.add.is_some());
+            Some(&added.or(commit.writes.first())?.key)
+        }
         Route::Coordination(
             Step::Acquire(message::Acquire { key, .. })
             | Step::SetTtl(message::SetTtlRequest { key, .. })

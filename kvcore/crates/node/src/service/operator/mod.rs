@@ -79,7 +79,10 @@ async fn cluster_wide(core: &Core, action: Action, timeout: Duration) -> Result<
             core.cluster.propose(&Change::BackupDone { created_ms }, timeout).await?;
             json(&())
         }
-        Action::RestorePrefix(_) => json(&()),
+        Action::RestorePrefix(_) => json(&serde_json::json!({
+            "cluster": core.cluster.id.to_string(),
+            "cluster_name": core.options.cluster_name,
+        })),
         Action::Recover(_) => recover::run(core, timeout).boxed().await,
         Action::LeaseKeys(_) | Action::RecoverStep(_) => local(core, action).await,
     }

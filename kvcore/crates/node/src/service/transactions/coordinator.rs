@@ -16,7 +16,7 @@ use kvcore_types::queue::{JobId, JobState, Phase};
 use kvcore_types::transaction::{AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
 use kvcore_types::{
     Change, Command, Error, Kind, Layout, MemoryPermit, Mutation, Outcome, PartitionId, Result,
-    limits,
+    level, limits,
 };
 use tokio::time::Instant;
 
@@ -74,6 +74,9 @@ pub(super) async fn commit(
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
+    if part.has_adds() {
+        level::require(service.cluster.state().level, level::SNAPSHOTS, "an add")?;
+    }
     let started = Instant::now();
     let copies = part.range_weight(layout);
     limits::check_transaction_range_bytes(copies)?;
@@ -262,6 +265,7 @@ impl Coordinator<'_> {
                     contended = true;
                     self.contended.insert(from);
                 }
+                Ok(Outcome::Frozen(prefix)) => unavailable = Some(Error::frozen(&prefix)),
                 Ok(_) => return Err(Error::internal("unexpected vote on a transaction")),
                 Err(error) => {
                     unavailable = Some(not_applied(error).with("partition", from));
@@ -294,7 +298,7 @@ impl Coordinator<'_> {
             if matches!(collected, Some(Votes::CheckFailed { .. })) {
                 // The key is not evaluated. It keeps the failure out of the session if a new rule has changed the home.
                 *part = Part::new(
-                    part.writes.first().map(|write| Check::absent(write.key().clone())),
+                    part.home_write().map(|write| Check::absent(write.key().clone())),
                     Vec::new(),
                 );
             }
@@ -332,7 +336,7 @@ fn adds_job(part: &Part) -> bool {
         Change::Put { key, value } => {
             JobId::of_state_key(key).is_some() && JobState::in_phase(value, Phase::Ready).is_some()
         }
-        Change::Delete { .. } => false,
+        Change::Delete { .. } | Change::Add { .. } => false,
     })
 }
 

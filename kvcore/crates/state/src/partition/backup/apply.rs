@@ -12,7 +12,9 @@ use kvcore_raft::Apply;
 use kvcore_storage::engine::{Batch, Engine, Family, View, keys};
 use kvcore_types::coordination::RestoreStep;
 use kvcore_types::key_groups::Rules;
-use kvcore_types::{GroupId, Kind, Outcome, PartitionId, Result, Revision, level, limits};
+use kvcore_types::{
+    GroupId, Kind, Outcome, PartitionId, Result, Revision, SessionId, level, limits,
+};
 
 use crate::partition::apply::Partition;
 use crate::partition::elapsed::Elapsed;
@@ -65,6 +67,7 @@ impl Partition {
         let refused = |kind: Kind| Ok(Outcome::Refused { code: kind.code(), revision: None });
         let record = self.restore.record.filter(|_| !self.restore.is_floor(self.header.revision));
         match (record, step) {
+            (_, RestoreStep::Freeze(_) | RestoreStep::Thaw) => {}
             (Some((id, true)), _) if id == backup => return Ok(Outcome::Found(false)),
             (Some((id, false)), _) if id == backup => {}
             (None, RestoreStep::Check | RestoreStep::Begin(_)) if !self.was_written() => {}
@@ -93,6 +96,8 @@ impl Partition {
                 false
             }
             RestoreStep::Finish => true,
+            RestoreStep::Freeze(prefix) => return self.freeze(prefix, SessionId(backup), batch),
+            RestoreStep::Thaw => return self.thaw(SessionId(backup), batch),
         };
         self.restore.set(Some((backup, finished)));
         batch.put(Family::Meta, keys::restore(self.group), records::encode(&(backup, finished))?);

@@ -226,6 +226,8 @@ impl Export {
                     );
                 }
                 Change::Delete { key } => batch.delete(Family::Data, keys::data(group, key)),
+                // A participant stages the sum.
+                Change::Add { .. } => {}
             })?;
         }
         if batch.is_empty() {

@@ -5,14 +5,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kvcore_raft::offline;
-use kvcore_types::{Bug, Error, Kind, Result, injected};
+use kvcore_storage::engine::View;
+use kvcore_types::{Bug, Consistency, Error, Kind, Result, injected};
 use tokio::time::Instant;
 
 use super::export::{Export, Summary, restoring};
 use crate::partition::propose::Paused;
 use crate::partition::replica::Replica;
+
+const EXPIRY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A view that has yet to be confirmed. Dropping it resumes proposals.
 pub struct Pinned {
@@ -34,15 +38,36 @@ impl Replica {
             Error::new(Kind::Unavailable, "writes in flight did not finish in time")
                 .with("partition", self.partition())
         })?;
-        let view = self.engine_view()?;
-        let mut export = Export::new(self.partition(), view, self.sweeper.elapsed_time());
-        export.replica = Some(self.id());
-        export.tracked = self.changes.clone();
+        let export = self.export(self.engine_view()?);
         Ok(Pinned {
             replica: self,
             export,
             paused: (!injected(Bug::UnconfirmedCut)).then_some(paused),
         })
+    }
+
+    /// Takes a view as a linearizable read does. That is a cut if the cluster has no other partition.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read); `Unavailable` during a restore.
+    pub async fn view_alone(&self) -> Result<Export> {
+        let (view, _) =
+            self.read_consistent(Consistency::Linearizable, &[], || self.engine.view()).await?;
+        self.check_restored().map(|()| self.export(view))
+    }
+
+    fn export(&self, view: Arc<dyn View>) -> Export {
+        let mut export = Export::new(self.partition(), view, self.sweeper.elapsed_time());
+        export.replica = Some(self.id());
+        export.tracked = self.changes.clone();
+        export
+    }
+
+    /// Deletes the keys whose TTL has passed, as the leader. Like any read, a snapshot sees those that cannot be deleted in time.
+    pub async fn expire_before_snapshot(&self) {
+        if self.due_until(Consistency::Linearizable).is_some() {
+            drop(tokio::time::timeout(EXPIRY_TIMEOUT, self.expire_keys()).await);
+        }
     }
 
     /// Checks that the partition is open to clients.
@@ -51,6 +76,11 @@ impl Replica {
     /// `Unavailable` during a restore.
     pub fn check_restored(&self) -> Result<()> {
         if self.restoring.load(Ordering::Acquire) { Err(restoring()) } else { Ok(()) }
+    }
+
+    /// Whether a restore has closed a prefix to other writers.
+    pub fn is_frozen(&self) -> bool {
+        self.is_frozen.load(Ordering::Acquire)
     }
 }
 

@@ -87,6 +87,11 @@ pub(in crate::partition) fn revisions(
     (0..).map(move |nth| first + nth * step)
 }
 
+/// The error for an add in a batch or among staged writes, where no version puts one.
+pub(in crate::partition) fn misplaced_add() -> Error {
+    Error::new(Kind::Corruption, "a stored add is outside a commit")
+}
+
 /// The accesses that a prepared part locks.
 fn locked<'a>(part: &'a Part<&[u8]>) -> impl Iterator<Item = Access<'a>> {
     part.accesses()
@@ -114,6 +119,16 @@ impl Partition {
         if let Some(failed) = self.failed_check(&part.checks, batch)? {
             return Ok(failed);
         }
+        self.with_sums(part, batch, |partition, part, batch| partition.decide(part, votes, batch))
+    }
+
+    /// Writes the home's part, whose checks hold, and the commit records.
+    fn decide(
+        &mut self,
+        part: &Part<&[u8]>,
+        votes: Option<&Votes>,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
         let (first_revision, own) = self.assign_revisions(&part.writes, batch)?;
         let expiries = self.expiries(part, batch)?;
         self.install(&part.writes, first_revision, batch)?;
@@ -146,6 +161,15 @@ impl Partition {
         if let Some(failed) = self.failed_check(&part.checks, batch)? {
             return Ok(failed);
         }
+        self.with_sums(part, batch, |partition, part, batch| partition.stage(attempt, part, batch))
+    }
+
+    fn stage(
+        &mut self,
+        attempt: AttemptId,
+        part: &Part<&[u8]>,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
         let (first_revision, results) = self.assign_revisions(&part.writes, batch)?;
         let expiries = self.expiries(part, batch)?;
         self.set_expiries(part, expiries, first_revision, batch)?;
@@ -212,7 +236,9 @@ impl Partition {
             self.header.revision += self.split.step();
             let earlier = exists.insert(*write.key(), matches!(write, Change::Put { .. }));
             results.push(match (write, earlier) {
-                (Change::Put { .. }, _) => Written::Put { revision: self.header.revision },
+                (Change::Put { .. } | Change::Add { .. }, _) => {
+                    Written::Put { revision: self.header.revision }
+                }
                 (Change::Delete { .. }, Some(existed)) => Written::Deleted { existed },
                 (Change::Delete { key }, None) => {
                     Written::Deleted { existed: self.stored(key, batch)?.revision != 0 }
@@ -235,6 +261,7 @@ impl Partition {
                 Change::Delete { key }
                     if self.journal.watches(key) && self.stored(key, batch)?.revision == 0 => {}
                 Change::Delete { key } => self.remove(key, revision, batch)?,
+                Change::Add { .. } => return Err(misplaced_add()),
             }
         }
         Ok(())

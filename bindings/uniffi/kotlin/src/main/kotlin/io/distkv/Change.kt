@@ -40,6 +40,11 @@ public sealed interface Change {
     public class Delete(public val key: ByteArray) : Change {
         public constructor(key: String) : this(key.utf8())
     }
+
+    /** Adds to an integer, as [Transaction.add] does. Only [Client.commit] accepts it, and its result is that of a put. */
+    public class Add(public val key: ByteArray, public val by: Long = 1) : Change {
+        public constructor(key: String, by: Long = 1) : this(key.utf8(), by)
+    }
 }
 
 /** The result of one change in a batch. */
@@ -63,6 +68,7 @@ internal fun Change.toNative(): NativeChange {
 internal fun Change.toWrite(): Write = when (this) {
     is Change.Put -> Write(NativeChange.Put(key, value), expiry(ttl, lease, keepTtl))
     is Change.Delete -> Write(NativeChange.Delete(key), expiry(null, null))
+    is Change.Add -> Write(NativeChange.Add(key, by), expiry(null, null))
 }
 
 /** Throws what the change failed with. */

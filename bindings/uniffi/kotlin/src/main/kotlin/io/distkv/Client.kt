@@ -20,7 +20,7 @@ import kotlin.time.Duration.Companion.seconds
  * still be applied. Every call throws [DistkvException] on failure, and is limited by its `timeout`, by default the
  * client's. Keys have 1 byte to 16 KiB, values up to 8 MiB.
  *
- * Keys and values are bytes. A [String] is also accepted and encoded as UTF-8; results are always bytes.
+ * Keys and values are bytes. A [String] is also accepted and encoded as UTF-8; results are bytes, except those of [getString].
  *
  * @property timeout the default timeout of calls.
  */
@@ -29,7 +29,7 @@ public class Client internal constructor(
     override val handle: ClientHandle,
     public val timeout: Duration = TIMEOUT,
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
-    @Suppress("unused") private val node: Node? = null,
+    private val node: Node? = null,
 ) : ExpiringWrites(), AutoCloseable {
     override val direct = Direct(handle)
 
@@ -48,6 +48,22 @@ public class Client internal constructor(
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
     ): ByteArray? = get(key.utf8(), consistency, prefer, timeout)
+
+    /** Like [get], but decodes the value as UTF-8. Throws [DistkvException.InvalidArgument] if it is not valid UTF-8. */
+    public suspend fun getString(
+        key: ByteArray,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): String? = get(key, consistency, prefer, timeout)?.text()
+
+    /** The same for text. */
+    public suspend fun getString(
+        key: String,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): String? = getString(key.utf8(), consistency, prefer, timeout)
 
     /** The value of a key with the revision that wrote it; `null` if it is absent. */
     public suspend fun getEntry(
@@ -213,6 +229,7 @@ public class Client internal constructor(
      * @param limit the maximum number of keys.
      * @param keysOnly omit the values, so that they are not transferred.
      * @param timeout how long each page may take.
+     * @param after continue after this key, in the direction of the scan.
      */
     public fun scan(
         prefix: ByteArray? = null,
@@ -224,10 +241,11 @@ public class Client internal constructor(
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
+        after: ByteArray? = null,
     ): Flow<Item> {
         val milliseconds = timeout?.milliseconds()
         val options =
-            ScanOptions(prefix, start, end, reverse, keysOnly, limit, milliseconds, consistency, prefer)
+            ScanOptions(prefix, start, end, reverse, keysOnly, limit, milliseconds, consistency, prefer, after)
         return flow {
             native { handle.scan(options) }.use { scan ->
                 while (true) {
@@ -248,7 +266,11 @@ public class Client internal constructor(
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
-    ): Flow<Item> = scan(prefix.utf8(), null, null, reverse, limit, keysOnly, consistency, prefer, timeout)
+        start: String? = null,
+        end: String? = null,
+        after: String? = null,
+    ): Flow<Item> =
+        scan(prefix.utf8(), start?.utf8(), end?.utf8(), reverse, limit, keysOnly, consistency, prefer, timeout, after?.utf8())
 
     /** Scans the keys from [start] (inclusive) to [end] (exclusive), given as text; `null` for unbounded. */
     public fun scan(
@@ -260,10 +282,24 @@ public class Client internal constructor(
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
-    ): Flow<Item> {
-        val (from, before) = listOf(start, end).map { it?.utf8() }
-        return scan(null, from, before, reverse, limit, keysOnly, consistency, prefer, timeout)
-    }
+    ): Flow<Item> = scan("", reverse, limit, keysOnly, consistency, prefer, timeout, start, end)
+
+    /** The same with any of the bounds, by name. They come last, so that a nullable prefix is not taken for a [start]. */
+    public fun scan(
+        reverse: Boolean = false,
+        limit: Long? = null,
+        keysOnly: Boolean = false,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+        start: String? = null,
+        end: String? = null,
+        after: String? = null,
+    ): Flow<Item> = scan("", reverse, limit, keysOnly, consistency, prefer, timeout, start, end, after)
+
+    /** The state of all keys at one instant during this call. Close it after its use. */
+    public suspend fun snapshot(timeout: Duration? = null): Snapshot =
+        Snapshot(Client(acquired { handle.snapshot(timeout?.milliseconds(), it) }, this.timeout, node))
 
     /**
      * Runs [body] in a strictly serializable transaction, commits its writes atomically and returns its result.

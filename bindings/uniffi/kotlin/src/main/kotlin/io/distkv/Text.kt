@@ -10,3 +10,10 @@ internal fun String.utf8(): ByteArray =
     } catch (_: CharacterCodingException) {
         throw DistkvException.InvalidArgument("text with half a surrogate pair cannot be written as UTF-8")
     }
+
+/** Decodes a stored value. */
+internal fun ByteArray.text(): String = try {
+    decodeToString(throwOnInvalidSequence = true)
+} catch (_: CharacterCodingException) {
+    throw DistkvException.InvalidArgument("the stored bytes are not valid UTF-8; read them as a byte array")
+}

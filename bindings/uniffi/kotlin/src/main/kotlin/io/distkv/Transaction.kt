@@ -19,6 +19,12 @@ public class Transaction internal constructor(internal val attempt: Direct.Attem
     /** The same for text. */
     public suspend fun get(key: String): ByteArray? = get(key.utf8())
 
+    /** Like [get], but decodes the value as UTF-8. */
+    public suspend fun getString(key: ByteArray): String? = get(key)?.text()
+
+    /** The same for text. */
+    public suspend fun getString(key: String): String? = getString(key.utf8())
+
     /** The values of many keys, in their order; `null` for those that are absent. */
     public suspend fun getMany(keys: Iterable<ByteArray>): List<ByteArray?> = awaited { handle.getMany(keys.toList()) }
 
@@ -37,8 +43,11 @@ public class Transaction internal constructor(internal val attempt: Direct.Attem
         reverse: Boolean = false,
         limit: Long? = null,
         keysOnly: Boolean = false,
-    ): List<Pair<ByteArray, ByteArray>> =
-        awaited { handle.scan(ScanOptions(prefix, start, end, reverse, keysOnly, limit)) }.map { it.key to it.value }
+        after: ByteArray? = null,
+    ): List<Pair<ByteArray, ByteArray>> {
+        val options = ScanOptions(prefix, start, end, reverse, keysOnly, limit, after = after)
+        return awaited { handle.scan(options) }.map { it.key to it.value }
+    }
 
     /** The same for a text prefix. */
     public suspend fun scan(
@@ -46,7 +55,10 @@ public class Transaction internal constructor(internal val attempt: Direct.Attem
         reverse: Boolean = false,
         limit: Long? = null,
         keysOnly: Boolean = false,
-    ): List<Pair<ByteArray, ByteArray>> = scan(prefix.utf8(), null, null, reverse, limit, keysOnly)
+        start: String? = null,
+        end: String? = null,
+        after: String? = null,
+    ): List<Pair<ByteArray, ByteArray>> = scan(prefix.utf8(), start?.utf8(), end?.utf8(), reverse, limit, keysOnly, after?.utf8())
 
     /** The same for text bounds; `null` for unbounded. */
     public suspend fun scan(
@@ -55,7 +67,17 @@ public class Transaction internal constructor(internal val attempt: Direct.Attem
         reverse: Boolean = false,
         limit: Long? = null,
         keysOnly: Boolean = false,
-    ): List<Pair<ByteArray, ByteArray>> = scan(null, start?.utf8(), end?.utf8(), reverse, limit, keysOnly)
+    ): List<Pair<ByteArray, ByteArray>> = scan("", reverse, limit, keysOnly, start, end)
+
+    /** The same with any of the bounds, by name. */
+    public suspend fun scan(
+        reverse: Boolean = false,
+        limit: Long? = null,
+        keysOnly: Boolean = false,
+        start: String? = null,
+        end: String? = null,
+        after: String? = null,
+    ): List<Pair<ByteArray, ByteArray>> = scan("", reverse, limit, keysOnly, start, end, after)
 
     /** Buffers a put until the commit. */
     public fun put(key: ByteArray, value: ByteArray): Unit = attempt.put(key, value, null)
@@ -108,6 +130,15 @@ public class Transaction internal constructor(internal val attempt: Direct.Attem
     /** The same for text. */
     public suspend fun increment(key: String, by: Long = 1, ttl: Duration? = null, keepTtl: Boolean? = null): Long =
         increment(written(key), by, ttl, keepTtl)
+
+    /**
+     * Adds to an integer at the commit, without reading it, so transactions that only add to a key do not conflict. An absent
+     * key counts as 0, and the key keeps its TTL or lease.
+     */
+    public fun add(key: ByteArray, by: Long = 1): Unit = native { handle.add(key, by) }
+
+    /** The same for text. */
+    public fun add(key: String, by: Long = 1): Unit = add(written(key), by)
 
     /** Makes the commit depend on a lock. If that is lost, [Client.transact] throws [DistkvException.Conflict] with no retry. */
     public fun fence(fence: FenceRef): Unit = native { handle.fence(fence.toNative()) }

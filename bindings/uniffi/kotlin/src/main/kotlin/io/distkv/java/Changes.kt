@@ -29,4 +29,12 @@ public object Changes {
     /** The same for text. */
     @JvmStatic
     public fun delete(key: String): Change = Change.Delete(key)
+
+    /** Adds to an integer, as [DistkvTransaction.add] does. Only a commit accepts it. */
+    @JvmStatic
+    public fun add(key: ByteArray, by: Long): Change = Change.Add(key, by)
+
+    /** The same for text. */
+    @JvmStatic
+    public fun add(key: String, by: Long): Change = Change.Add(key, by)
 }

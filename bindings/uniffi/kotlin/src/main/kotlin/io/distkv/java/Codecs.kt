@@ -1,6 +1,7 @@
 package io.distkv.java
 
 import io.distkv.DistkvException
+import io.distkv.text
 import io.distkv.utf8
 import java.util.function.Function
 
@@ -27,10 +28,4 @@ public object Codecs {
 
         override fun decode(bytes: ByteArray): T = decoder.apply(bytes)
     }
-}
-
-internal fun ByteArray.text(): String = try {
-    decodeToString(throwOnInvalidSequence = true)
-} catch (_: CharacterCodingException) {
-    throw DistkvException.InvalidArgument("the stored bytes are not valid UTF-8; read them as a byte array")
 }

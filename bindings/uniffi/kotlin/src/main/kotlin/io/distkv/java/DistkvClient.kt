@@ -181,45 +181,45 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     /** Like [get], but decodes the value as UTF-8. */
     @JvmOverloads
     public fun getString(key: ByteArray, options: ReadOptions = ReadOptions()): String? = blocking {
-        client.get(
+        client.getString(
             key = key,
             consistency = options.values.consistency,
             prefer = options.values.prefer,
             timeout = options.values.timeout,
-        )?.text()
+        )
     }
 
     /** [getString] as a future. */
     @JvmOverloads
     public fun getStringAsync(key: ByteArray, options: ReadOptions = ReadOptions()): CompletableFuture<String?> = future {
-        client.get(
+        client.getString(
             key = key,
             consistency = options.values.consistency,
             prefer = options.values.prefer,
             timeout = options.values.timeout,
-        )?.text()
+        )
     }
 
     /** The same for text. */
     @JvmOverloads
     public fun getString(key: String, options: ReadOptions = ReadOptions()): String? = blocking {
-        client.get(
+        client.getString(
             key = key.utf8(),
             consistency = options.values.consistency,
             prefer = options.values.prefer,
             timeout = options.values.timeout,
-        )?.text()
+        )
     }
 
     /** [getString] as a future. */
     @JvmOverloads
     public fun getStringAsync(key: String, options: ReadOptions = ReadOptions()): CompletableFuture<String?> = future {
-        client.get(
+        client.getString(
             key = key.utf8(),
             consistency = options.values.consistency,
             prefer = options.values.prefer,
             timeout = options.values.timeout,
-        )?.text()
+        )
     }
 
     /** Returns a key's value and revision, or `null` if it is absent. */
@@ -613,6 +613,18 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
         options: CommitOptions = CommitOptions(),
     ): CompletableFuture<List<Changed>> = future {
         client.commit(checks = checks, writes = writes, fence = options.values.fence, timeout = options.values.timeout)
+    }
+
+    /** Returns the state of all keys at one instant during this call. */
+    @JvmOverloads
+    public fun snapshot(timeout: Duration? = null): DistkvSnapshot = blocking {
+        client.snapshot(timeout = timeout?.toKotlinDuration()).let(::DistkvSnapshot)
+    }
+
+    /** [snapshot] as a future. */
+    @JvmOverloads
+    public fun snapshotAsync(timeout: Duration? = null): CompletableFuture<DistkvSnapshot> = acquiring {
+        client.snapshot(timeout = timeout?.toKotlinDuration()).let(::DistkvSnapshot)
     }
 
     /** Returns a key's expiry, or `null` if the key is absent. */

@@ -59,6 +59,12 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
     /** The same for text. */
     public fun delete(key: String): Unit = transaction.delete(key)
 
+    /** Adds to an integer at the commit, without reading it, so transactions that only add to a key do not conflict. */
+    public fun add(key: ByteArray, by: Long): Unit = transaction.add(key, by)
+
+    /** The same for text. */
+    public fun add(key: String, by: Long): Unit = transaction.add(key, by)
+
     /** Makes the transaction fail, without a retry, if the lock is lost. */
     public fun fence(lock: DistkvLock): Unit = fence(lock.fence)
 
@@ -107,22 +113,22 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
 
     /** Like [get], but decodes the value as UTF-8. */
     public fun getString(key: ByteArray): String? = blocking {
-        transaction.get(key = key)?.text()
+        transaction.getString(key = key)
     }
 
     /** [getString] as a future. */
     public fun getStringAsync(key: ByteArray): CompletableFuture<String?> = reading {
-        transaction.get(key = key)?.text()
+        transaction.getString(key = key)
     }
 
     /** The same for text. */
     public fun getString(key: String): String? = blocking {
-        transaction.get(key = key.utf8())?.text()
+        transaction.getString(key = key.utf8())
     }
 
     /** [getString] as a future. */
     public fun getStringAsync(key: String): CompletableFuture<String?> = reading {
-        transaction.get(key = key.utf8())?.text()
+        transaction.getString(key = key.utf8())
     }
 
     /** Returns each key's value, or `null` where it is absent. */
@@ -155,6 +161,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
             reverse = options.values.reverse,
             limit = options.values.limit,
             keysOnly = options.values.keysOnly,
+            after = options.values.after,
         ).map { SimpleImmutableEntry(it.first, it.second) }
     }
 
@@ -171,6 +178,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
             reverse = options.values.reverse,
             limit = options.values.limit,
             keysOnly = options.values.keysOnly,
+            after = options.values.after,
         ).map { SimpleImmutableEntry(it.first, it.second) }
     }
 
@@ -184,6 +192,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
             reverse = options.values.reverse,
             limit = options.values.limit,
             keysOnly = options.values.keysOnly,
+            after = options.values.after,
         ).map { SimpleImmutableEntry(it.first, it.second) }
     }
 
@@ -200,6 +209,7 @@ public class DistkvTransaction internal constructor(private val transaction: Tra
             reverse = options.values.reverse,
             limit = options.values.limit,
             keysOnly = options.values.keysOnly,
+            after = options.values.after,
         ).map { SimpleImmutableEntry(it.first, it.second) }
     }
 

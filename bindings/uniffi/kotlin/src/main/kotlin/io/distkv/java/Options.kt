@@ -323,12 +323,17 @@ public class RangeOptions private constructor(@get:JvmSynthetic internal val val
 
     public fun keysOnly(value: Boolean): RangeOptions = RangeOptions(values.copy(keysOnly = value))
 
+    public fun after(value: ByteArray): RangeOptions = RangeOptions(values.copy(after = value.copyOf()))
+
+    public fun after(value: String): RangeOptions = RangeOptions(values.copy(after = value.utf8()))
+
     internal data class Values(
         val start: ByteArray? = null,
         val end: ByteArray? = null,
         val reverse: Boolean = false,
         val limit: Long? = null,
         val keysOnly: Boolean = false,
+        val after: ByteArray? = null,
     )
 }
 
@@ -390,6 +395,10 @@ public class ScanOptions private constructor(@get:JvmSynthetic internal val valu
 
     public fun keysOnly(value: Boolean): ScanOptions = ScanOptions(values.copy(keysOnly = value))
 
+    public fun after(value: ByteArray): ScanOptions = ScanOptions(values.copy(after = value.copyOf()))
+
+    public fun after(value: String): ScanOptions = ScanOptions(values.copy(after = value.utf8()))
+
     public fun consistency(value: Consistency): ScanOptions = ScanOptions(values.copy(consistency = value))
 
     public fun prefer(value: Prefer): ScanOptions = ScanOptions(values.copy(prefer = value))
@@ -402,6 +411,7 @@ public class ScanOptions private constructor(@get:JvmSynthetic internal val valu
         val reverse: Boolean = false,
         val limit: Long? = null,
         val keysOnly: Boolean = false,
+        val after: ByteArray? = null,
         val consistency: Consistency = Consistency.LINEARIZABLE,
         val prefer: Prefer = Prefer.LEADER,
         val timeout: Duration? = null,

@@ -22,7 +22,8 @@ import io.distkv.ffi.ScanOptions as NativeScanOptions
 internal class Scan(private val client: Client, prefix: ByteArray, options: ScanOptions) : AutoCloseable {
     /** What has not been read yet. */
     private var range = with(options.values) {
-        NativeScanOptions(prefix.clone(), start, end, reverse, keysOnly, limit, timeout?.milliseconds(), consistency, prefer)
+        val timeoutMs = timeout?.milliseconds()
+        NativeScanOptions(prefix.clone(), start, end, reverse, keysOnly, limit, timeoutMs, consistency, prefer, after)
     }
     private val reference = WeakReference(this)
 
@@ -61,8 +62,7 @@ internal class Scan(private val client: Client, prefix: ByteArray, options: Scan
         try {
             val page = unlessCancelled { handle.next() }
             val last = page.lastOrNull()?.key ?: return null
-            val limit = range.limit?.minus(page.size)
-            range = (if (range.reverse) range.copy(end = last.clone()) else range.copy(start = last + 0)).copy(limit = limit)
+            range = range.copy(after = last.clone(), limit = range.limit?.minus(page.size))
             return page.map { Item(it.key, it.value, it.revision) }
         } finally {
             keep(handle)

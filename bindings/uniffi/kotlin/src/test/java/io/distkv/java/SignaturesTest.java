@@ -10,6 +10,7 @@ import io.distkv.Lease;
 import io.distkv.Lock;
 import io.distkv.Node;
 import io.distkv.Queue;
+import io.distkv.Snapshot;
 import io.distkv.Transaction;
 import io.distkv.Watch;
 import io.distkv.ffi.Newcomer;
@@ -32,6 +33,7 @@ class SignaturesTest {
                     Client.class, DistkvClient.class,
                     Node.class, DistkvNode.class,
                     Transaction.class, DistkvTransaction.class,
+                    Snapshot.class, DistkvSnapshot.class,
                     Lock.class, DistkvLock.class,
                     Lease.class, DistkvLease.class,
                     Watch.class, DistkvWatch.class,

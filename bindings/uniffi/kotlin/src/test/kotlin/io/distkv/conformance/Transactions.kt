@@ -32,6 +32,7 @@ suspend fun transact(client: Client, arguments: Map<String, Any?>): Transacted {
                     "put_ttl" -> tx.put(bytes(step[1]), bytes(step[2]), ttl = (step[3] as Long).milliseconds)
                     "put_lease" -> tx.put(bytes(step[1]), bytes(step[2]), lease = step[3] as Lease)
                     "put_keep" -> tx.put(bytes(step[1]), bytes(step[2]), keepTtl = true)
+                    "add" -> tx.add(bytes(step[1]), step[2] as Long)
                     "increment" -> reads.add(increment(tx, step))
                     "enqueue" -> reads.add(tx.enqueue(bytes(step[1]), bytes(step[2]), (step[3] as Long).milliseconds))
                     "ack" -> tx.ack(step[1] as ClaimedJob)
@@ -57,10 +58,10 @@ private suspend fun increment(tx: Transaction, step: List<*>): Long {
 }
 
 private suspend fun scan(tx: Transaction, options: Map<*, *>): List<Any> {
-    options.allowOnly("prefix", "start", "end", "reverse", "limit", "keys_only")
-    val (prefix, start, end) = listOf("prefix", "start", "end").map { options[it]?.let(::bytes) }
+    options.allowOnly("prefix", "start", "end", "after", "reverse", "limit", "keys_only")
+    val (prefix, start, end, after) = listOf("prefix", "start", "end", "after").map { options[it]?.let(::bytes) }
     val keysOnly = options["keys_only"] == true
-    return tx.scan(prefix, start, end, options["reverse"] == true, options["limit"] as Long?, keysOnly)
+    return tx.scan(prefix, start, end, options["reverse"] == true, options["limit"] as Long?, keysOnly, after)
         .map { (key, value) -> if (keysOnly) key else listOf(key, value) }
 }
 

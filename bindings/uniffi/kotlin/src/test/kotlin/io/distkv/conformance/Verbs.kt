@@ -124,6 +124,7 @@ private fun change(given: List<*>): Change = when (given.first()) {
     "put_ttl" -> given.let { (_, key, value, ttl) -> Change.Put(bytes(key), bytes(value), ttl = (ttl as Long).milliseconds) }
     "put_lease" -> given.let { (_, key, value, lease) -> Change.Put(bytes(key), bytes(value), lease = lease as Lease) }
     "put_keep" -> given.let { (_, key, value) -> Change.Put(bytes(key), bytes(value), keepTtl = true) }
+    "add" -> given.let { (_, key, by) -> Change.Add(bytes(key), by as Long) }
     "delete" -> given.let { (_, key) -> Change.Delete(bytes(key)) }
     else -> throw Problem("there is no such change")
 }
