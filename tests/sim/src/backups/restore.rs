@@ -69,6 +69,13 @@ fn compare(backup: &Backup, client: &Client) -> Result<(), String> {
             None => return Err(format!("{key:?} is missing")),
         }
     }
+    // When the claim of a job's last attempt expires, the job also gets a key with that error.
+    found.retain(|key, (_, revision)| {
+        let state_key = String::from_utf8_lossy(key).replacen("/error/", "/state/", 1);
+        let is_claimed =
+            backup.records.get(state_key.as_bytes()).is_some_and(|state| state.expires);
+        !(key.starts_with(b"_queues/") && is_claimed && *revision > backup.info.revision)
+    });
     found.keys().next().map_or(Ok(()), |key| Err(format!("{key:?} is not in the backup")))
 }
 
