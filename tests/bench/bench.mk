@@ -82,6 +82,9 @@ bench-isolation: $(BINARY) ### measure a light user beside each kind of misbehav
 bench-counter: build ### run transactions on one counter from 64 clients, of which none may fail (15 seconds)
 	$(ON_DISK) .venv/bin/python tests/bench/counter.py
 
+bench-snapshots: build ### scan a snapshot of a million keys beside writers, and add to one counter from 64 callers (3 minutes)
+	$(ON_DISK) .venv/bin/python tests/bench/snapshots.py
+
 bench-queues: $(BINARY) ### check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done
 	$(ON_DISK) $(BENCH) queues
 
