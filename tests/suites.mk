@@ -50,7 +50,7 @@ test-sim: setup ### a few simulation seeds
 	$(SIM) --seeds 4 --archive
 
 test-python: build ### the Python tests
-	$(PACKAGE_PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
+	$(PACKAGE_PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python examples/helpdesk
 
 test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
 	$(PYTEST) --numprocesses=$(THREADS) tests/operations

@@ -67,6 +67,7 @@ def test_all_that_is_offered_is_documented() -> None:
         "docs/python.md",
         "docs/transactions.md",
         "docs/keys.md",
+        "docs/modelling.md",
         "docs/queues.md",
         "docs/frameworks.md",
         "docs/celery.md",
