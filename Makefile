@@ -291,13 +291,16 @@ in-copy: setup
 	$(SUBMAKE) $(filter $(SUITES),$(MAKECMDGOALS)) $(if $(wildcard $(FROM)),FROM=$(abspath $(FROM))) 8>&-
 endif
 
-LONG_SUITES := test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout \
+LONG_SUITES := test-long test-model test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout \
 	test-archive test-kubernetes test-frameworks test-browser
 test-full: setup ## run `test`, `compat` and the long tests on the optimized build (several hours)
 	@$(SUBMAKE) OPTIMIZED=1 test $(LONG_SUITES) compat
 
 test-long: $(BINARY) ### the long fault scenarios: ONLY=name
 	$(COPY) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it --test scripts -- --ignored $(ONLY)
+
+test-model: setup ### check the read cache's atomic operations in every interleaving
+	$(COPY) cargo test $(MANIFEST) -p kvcore-cache --features model-check
 
 # The simulation needs no RocksDB. The optimization level applies only to the workspace's crates.
 SIM = export ROCKSDB_LIB_DIR=unused; $(COPY) CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=line-tables-only cargo run --quiet $(MANIFEST) -p sim --features machine --
@@ -307,7 +310,8 @@ BUGS := SkippedSync ForgottenVote EndlessLease StaleConfirmation LostSessions Ha
 	ServingParent UninheritedSessions SkippedFence JobClaimedTwice IgnoredStall NoElectionBackoff TransferToSlowDisk IgnoredLinks \
 	IgnoredZones NoLeaderBackoff EarlyCut
 LEASE_BUGS := IgnoredHolder UnappliedLocalRead UnrevokedReadLease UnrevokedScaleIn VotingGrantor CachedDuringWrite IgnoredCache UnannouncedPrepare \
-	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches
+	UnannouncedTtl UnannouncedSeal UnannouncedFence CachedOvertakenReply KeptAfterLease CachedPastTtl ForgottenCaches \
+	UnannouncedAppend UncheckedWitness UnvalidatedRead
 ARCHIVE_BUGS := UnarchivedWrite UnleasedRead UnarchivedLocks UnloggedStop PrematureFinalRecord UnclosedEpoch UncancelledStop
 test-injected: setup ### check that the simulation finds each injected bug
 	$(SIM) --seeds 8

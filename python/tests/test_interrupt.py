@@ -135,15 +135,26 @@ print(db.get("k"))
 
 def test_while_a_transaction_waits_for_a_read(run: Run) -> None:
     program = """
+with distkv.Node(in_memory=True) as node:
+    db = distkv.connect(node.address)
+def blocked(tx):
+    tx.get("k")
+expect_interrupt(lambda: db.transact(blocked, timeout=120))
+"""
+    assert succeeded(run(FRAME + program)) != "not interrupted"
+
+
+def test_while_a_transaction_validates_its_read(run: Run) -> None:
+    program = """
 left = distkv.Node(partitions=4)
 right = distkv.Node(join=[left.address], in_memory=True)
 db = left.client()
 while left.status().under_replicated or left.status().moves:
     time.sleep(0.02)
 right.close()
-def blocked(tx):
-    tx.get("k")
-expect_interrupt(lambda: db.transact(blocked, timeout=120))
+def blocked():
+    db.transact(lambda tx: tx.get("k"), timeout=120)
+expect_interrupt(blocked)
 """
     assert succeeded(run(FRAME + program)) != "not interrupted"
 

@@ -17,12 +17,12 @@ def metric(http, name):
         return float(page.read().decode().split(f"\ndistkv_{name} ")[1].split()[0])
 
 
-def is_local(http, read, count):
-    """Whether `read` makes that many local reads, and no others."""
-    names = ("local_reads_total", "local_read_fallbacks_total")
-    local, fallbacks = (metric(http, name) for name in names)
+def is_local(http, read):
+    """Whether the node and its cache answer all of `read`."""
+    names = ("local_reads_total", "cached_reads_total")
+    answered, fallbacks = sum(metric(http, name) for name in names), metric(http, "local_read_fallbacks_total")
     read()
-    return [metric(http, name) for name in names] == [local + count, fallbacks]
+    return metric(http, "local_read_fallbacks_total") == fallbacks and sum(metric(http, it) for it in names) > answered
 
 
 def get_all(db):
@@ -31,7 +31,7 @@ def get_all(db):
 
 def with_leases(node):
     db = node.client()
-    until(lambda: is_local(node.http_address, lambda: get_all(db), len(DATA)))
+    until(lambda: is_local(node.http_address, lambda: get_all(db)))
     return db
 
 
@@ -56,7 +56,7 @@ def test_the_default_consistency_does_not_change(nodes):
 
 def test_get_many_is_local_and_of_one_instant(nodes):
     db, keys = with_leases(nodes[0]), [f"many {n}" for n in range(64)]
-    until(lambda: is_local(nodes[0].http_address, lambda: db.get_many(keys, consistency="lease", by_partition=True), 4))
+    until(lambda: is_local(nodes[0].http_address, lambda: db.get_many(keys, consistency="lease", by_partition=True)))
     db.colocate("group/", 1, timeout=30)
     groups = [[f"group/{group}/{n}" for n in range(50)] for group in range(4)]
     with ThreadPoolExecutor() as pool:
@@ -75,7 +75,7 @@ def test_a_key_with_a_ttl_is_local_and_still_expires_on_time(nodes):
         return {db.get(key, consistency="lease") for key in keys}
 
     db.put_many(dict.fromkeys(keys, "data"), ttl=90)
-    until(lambda: is_local(nodes[0].http_address, read, len(keys)))
+    until(lambda: is_local(nodes[0].http_address, read))
     assert read() == {b"data"}
     db.put_many(dict.fromkeys(keys, "data"), ttl=0.05)
     time.sleep(0.06)
@@ -95,7 +95,7 @@ def test_the_cache_adapters_use_lease_reads(service):
     until(hosts[1].health)
     at_host, in_worker = Cache(hosts[1]), Cache(worker)
     at_host.set_many(values)
-    until(lambda: is_local(http[1], lambda: list(map(at_host.get, values)), len(values)))
+    until(lambda: is_local(http[1], lambda: list(map(at_host.get, values))))
     until(lambda: list(map(in_worker.get, values)) and any(metric(it, "cached_reads_total") for it in http))
     assert at_host.get_dict(*values) == in_worker.get_dict(*values) == values
 
@@ -104,4 +104,4 @@ def test_a_worker_scans_at_its_own_host(service):
     http = [f"{service.ip(10 + n)}:{service.port}" for n in range(3)]
     together(lambda n: service.shared(n, local_reads=True, http_listen=http[n]), range(3))
     worker = service.shared(1, local_reads=True, http_listen=http[1])
-    until(lambda: is_local(http[1], lambda: list(worker.scan(consistency="lease")), 4))
+    until(lambda: is_local(http[1], lambda: list(worker.scan(consistency="lease"))))

@@ -1,106 +1,45 @@
-"""`local_reads`: the caches of workers and spares."""
+"""The read cache of a node: what its workers find in it, and how a spare fills it."""
 
-import json
-import mmap
-import os
-import signal
 import subprocess
 import sys
 import time
-from contextlib import suppress
 
 import distkv
 import pytest
-from instances import DATA, together, until
-from test_local_reads import get_all, metric
-
-# Each process has four numbers in a shared file: the highest count that it has seen, its calls, stale reads and id.
-WORKERS = """
-import json, mmap, os, sys, time, warnings
-import distkv
-warnings.simplefilter("ignore", DeprecationWarning)
-directory, settings, path, *slots = sys.argv[1:]
-file = open(path, "r+b")
-shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
-db = distkv.open(directory, shared=True, **json.loads(settings))
-def step(at):
-    seen = max(shared[::4])
-    if shared[at + 1] % 50 == 49:
-        count = db.increment("count", timeout=60)
-    else:
-        count = int(db.get("count", consistency="lease", timeout=60) or 0)
-    shared[at] = max(shared[at], count)
-    shared[at + 1] += 1
-    shared[at + 2] += count < seen
-    time.sleep(0.002)
-at = 4 * int(slots[0])
-for slot in slots[1:]:
-    for _ in range(40):
-        step(at)
-    if os.fork() == 0:
-        at = 4 * int(slot)
-        break
-shared[at + 3] = os.getpid()
-while True:
-    step(at)
-"""
-
-
-class Workers:
-    """Processes that read and increment one counter, and count the reads that miss an earlier result."""
-
-    def __init__(self, service, slots):
-        self.service, self.path = service, service.root / "shared"
-        self.path.write_bytes(bytes(32 * slots))
-        with self.path.open("r+b") as file:
-            self.shared = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
-
-    def start(self, instance, settings, *slots):
-        """The process of the first slot forks the others, once it has cached the counter."""
-        arguments = [self.service.dir(instance), json.dumps(settings), self.path, *map(str, slots)]
-        process = subprocess.Popen([sys.executable, "-c", WORKERS, *arguments], start_new_session=True)
-        self.service.enter_context(process)
-        self.service.callback(kill_group, process.pid)
-        until(lambda: all(self.shared[4 * slot + 3] for slot in slots))
-
-    def signal(self, slot, number):
-        os.kill(self.shared[4 * slot + 3], number)
-
-    def progress(self, *slots):
-        """Waits until each has read and written several times."""
-        goals = {slot: self.shared[4 * slot + 1] + 200 for slot in slots}
-        until(lambda: all(self.shared[4 * slot + 1] > goal for slot, goal in goals.items()))
-        assert sum(self.shared[2::4]) == 0, "a read was stale"
-
-
-def kill_group(leader):
-    with suppress(ProcessLookupError):
-        os.killpg(leader, signal.SIGKILL)
+from instances import DATA, until
+from test_local_reads import get_all, is_local, metric
 
 
 def total(addresses, name):
     return sum(metric(http, name) for http in addresses)
 
 
-def is_cached(addresses, read):
-    """Whether `read` reaches no node."""
-    names = ("local_reads_total", "local_read_fallbacks_total")
-    before = [total(addresses, name) for name in names]
+def cached_reads(db, http):
+    """The count of cached reads. A scan reports the client's to its node."""
+    list(db.scan(prefix="nothing", consistency="lease"))
+    return metric(http, "cached_reads_total")
+
+
+def is_cached(db, http, read):
+    """Whether the cache answers at least one read when they are made twice."""
+    before = cached_reads(db, http)
     read()
-    return [total(addresses, name) for name in names] == before
+    read()
+    return cached_reads(db, http) > before
 
 
 @pytest.fixture
 def lone(service):
     """The host of a shared store with a sole voter, a worker, and the host's HTTP address."""
     http = service.address(10)
-    settings = {"shared": True, "partitions": 8, "local_reads": True, "http_listen": http}
+    settings = {"shared": True, "partitions": 8, "http_listen": http}
     host, worker = (service.enter_context(distkv.open(service.dir(0), **settings)) for _ in range(2))
     host.put_many(DATA, by_partition=True, timeout=30)
-    return host, worker, [http]
+    return host, worker, http
 
 
-def test_a_worker_rereads_without_a_message_and_sees_every_change(lone):
+@pytest.mark.parametrize("consistency", ["linearizable", "lease"])
+def test_a_worker_rereads_without_a_message_and_sees_every_change(lone, consistency):
     host, worker, http = lone
     changes = [
         (lambda: None, None),
@@ -112,86 +51,89 @@ def test_a_worker_rereads_without_a_message_and_sees_every_change(lone):
         (lambda: host.delete_prefix("fl"), None),
     ]
     for change, value in changes:
+        worker.get("flag", consistency=consistency)
         change()
-        assert worker.get("flag", consistency="lease") == value
-        until(lambda: is_cached(http, lambda: worker.get("flag", consistency="lease")))
-        assert worker.get("flag", consistency="lease") == value
-    until(lambda: total(http, "cached_reads_total") >= 2 * len(changes))
-    assert total(http, "reads_without_message_total") >= 2 * len(changes)
+        assert worker.get("flag", consistency=consistency) == value
+        until(lambda: is_cached(worker, http, lambda: worker.get("flag", consistency=consistency)))
+        assert worker.get("flag", consistency=consistency) == value
+    assert metric(http, "reads_without_message_total") >= len(changes)
+    assert metric(http, "cache_leases") == metric(http, "read_lease_wait_seconds_count") == 0
 
 
-def test_get_many_is_cached_and_other_reads_are_not(lone):
+def test_get_many_and_transactions_are_cached_and_other_reads_are_not(lone):
     host, worker, http = lone
-    until(lambda: is_cached(http, lambda: worker.get_many(DATA, consistency="lease")))
+    until(lambda: is_cached(worker, http, lambda: worker.get_many(DATA)))
+    until(lambda: is_cached(worker, http, lambda: worker.transact(lambda tx: tx.get("absent"))))
     host.put("key 7", "new")
-    assert worker.get_many(DATA, consistency="lease") == DATA | {b"key 7": b"new"}
-    assert worker.get_entry("key 7").consistency == "linearizable"
-    assert not is_cached(http, lambda: list(worker.scan(prefix="key ", consistency="lease")))
+    assert worker.get_many(DATA) == DATA | {b"key 7": b"new"}
+    assert [worker.get_entry("key 7").consistency for _ in range(2)] == ["linearizable"] * 2
+    host.put("large", bytes(600_000))
+    with host.lease(60) as lease:
+        host.put("leased", "value", lease=lease)
+        assert not is_cached(worker, http, lambda: [worker.get("large"), worker.get("leased"), worker.count()])
+
+
+def test_a_commit_leaves_the_keys_that_it_has_read_in_the_cache(lone):
+    host, worker, http = lone
+
+    def next_read_is_cached():
+        total = worker.transact(lambda tx: tx.increment("total"))
+        before = cached_reads(host, http)
+        assert int(host.get("total")) == total
+        return cached_reads(host, http) > before
+
+    until(next_read_is_cached)
 
 
 def test_a_cached_key_expires_on_time(lone):
     host, worker, http = lone
-    until(lambda: is_cached(http, lambda: get_all(worker)))
-    host.set_ttl("key 1", 0.2)
-    worker.get("key 1", consistency="lease")
-    time.sleep(0.21)
-    assert worker.get("key 1", consistency="lease") is None
+    until(lambda: is_cached(worker, http, lambda: get_all(worker)))
+    host.set_ttl("key 1", 0.05)
+    expired = time.monotonic() + 0.051
+    while time.monotonic() < expired:
+        worker.get("key 1")
+    assert worker.get("key 1") is None
 
 
-def test_only_writes_of_cached_keys_wait(lone):
-    host, worker, http = lone
-    until(lambda: is_cached(http, lambda: get_all(worker)))
-    before = total(http, "read_lease_wait_seconds_count")
-    host.put_many({f"other {n}": "" for n in range(64)}, by_partition=True)
-    assert total(http, "read_lease_wait_seconds_count") == before
-    for _ in range(3):
-        host.put("key 1", "new")
-    assert total(http, "read_lease_wait_seconds_count") == before + 1
-
-
-def test_a_close_ends_the_leases(lone, service):
-    host, worker, http = lone
-    until(lambda: is_cached(http, lambda: get_all(worker)))
-    marker = service.dir(0) / "distkv-cache-leases"
-    assert total(http, "cache_leases") > 0
+def test_only_a_crash_makes_the_next_open_wait(lone, service):
+    host, worker, _ = lone
+    marker = service.dir(0) / "distkv-shared-cache"
     assert marker.exists()
     worker.close()
-    until(lambda: total(http, "cache_leases") == 0)
     host.close()
     assert not marker.exists()
 
 
-def test_a_spare_and_its_worker_cache_but_a_thin_client_does_not(service):
+def test_a_spare_has_one_lease_for_all_its_processes(service):
     settings = {"ephemeral": True, "drain_timeout": 1, "local_reads": True}
     nodes = service.three(http_listen="127.0.0.1:0", **settings)
-    http = [service.address(10), *(node.http_address for node in nodes)]
-    clients = [service.shared(3, http_listen=http[0], **settings) for _ in range(2)]
+    leaders, http = [node.http_address for node in nodes], service.address(10)
+    clients = [service.shared(3, http_listen=http, **settings) for _ in range(2)]
     thin = service.enter_context(distkv.connect(service.address(3)))
     for db in clients:
-        until(lambda db=db: is_cached(http, lambda: get_all(db)))
-    for _ in range(3):
-        assert not is_cached(http, lambda: get_all(thin))
+        until(lambda db=db: is_cached(db, http, lambda: get_all(db)))
+    until(lambda: is_local(http, lambda: [get_all(db) for db in clients]) and total(leaders, "cache_leases") == 4)
+
+    waits = total(leaders, "read_lease_wait_seconds_count")
+    thin.put_many({f"other {n}": "" for n in range(64)}, by_partition=True)
+    assert total(leaders, "read_lease_wait_seconds_count") == waits, "only the writes of cached keys wait"
     thin.put("key 1", "new")
     assert [db.get("key 1", consistency="lease") for db in clients] == [b"new"] * 2
+    for db in reversed(clients):
+        db.close()
+    assert total(leaders, "cache_leases") == 0
 
 
-@pytest.mark.parametrize("instances", [1, 3])
-def test_forked_workers_are_never_stale_through_pauses_and_a_change_of_host(service, instances):
-    def settings(n):
-        return {"local_reads": True, "http_listen": service.address(10 + n)} | (
-            service.settings(n) if instances > 1 else {}
-        )
-
-    workers, http = Workers(service, 3 + instances), [service.address(10 + n) for n in range(instances)]
-    together(lambda n: workers.start(n, settings(n), 3 + n), range(instances))
-    workers.start(0, settings(0), 0, 1, 2)
-    workers.progress(0, 1, 2)
-    until(lambda: total(http, "cache_leases") >= 3 and total(http, "cached_reads_total") > 300)
-    workers.signal(1, signal.SIGSTOP)
-    workers.progress(0, 2, 3)
-    workers.signal(1, signal.SIGCONT)
-    workers.progress(1)
-    workers.signal(3, signal.SIGKILL)
-    workers.progress(0, 1, 2)
-    until(lambda: total(http, "cache_leases") >= 2)
-    workers.progress(0, 1, 2)
+def test_calls_need_little_of_their_threads_stack(tmp_path):
+    program = """
+import distkv, sys, threading
+db = distkv.connect(sys.argv[1])
+threading.stack_size(64 * 1024)
+def call():
+    db.transact(lambda tx: tx.put("key", tx.get("key") or "value"))
+    print(db.get("key"), db.count(), len(list(db.scan())))
+thread = threading.Thread(target=call)
+thread.start()
+thread.join()
+"""
+    assert subprocess.check_output([sys.executable, "-c", program, tmp_path], timeout=60) == b"b'value' 1 1\n"

@@ -3,6 +3,7 @@
 mod connection;
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,12 +21,11 @@ pub(super) use self::connection::Connection;
 use super::config::client_options::ClientOptions;
 use super::config::options::CallOptions;
 use super::drain::Drainer;
-use super::execution::op::{Op, may_wait};
+use super::execution::op::{Op, may_wait, panicked};
 use super::execution::runtime::{Runtime, enter};
 pub use super::kv::results::{Changed, Entry};
 use super::participant::{Participant, warn_unless_closed};
-use super::process::fork;
-use super::process::system;
+use super::process::{fork, stack, system};
 
 /// A handle for key-value operations, through an in-process node or over the network. Cheap to clone, usable
 /// from any thread; all clones share one session and are closed together.
@@ -102,7 +102,7 @@ impl Client {
         let routing = RoutingMode::Routed(router);
         let client =
             kvcore_client::AsyncClient::new(routing, options.limits.clone(), system::environment());
-        let client = if local_reads { client.with_cache() } else { client };
+        let client = if participant.is_some() { client.with_cache() } else { client };
         let origin = Origin { target, options, connection };
         Client(Arc::new(Inner {
             client,
@@ -120,12 +120,11 @@ impl Client {
         }))
     }
 
-    /// Gives a new thin client the read cache of a worker, because the simulation has no shared stores.
+    /// Makes a new thin client read the cache of the node that its router calls directly.
     #[cfg(feature = "planted")]
-    pub fn with_read_cache(mut self) -> Client {
+    pub(super) fn with_cache(mut self) -> Client {
         if let Some(inner) = Arc::get_mut(&mut self.0) {
             inner.client = inner.client.clone().with_cache();
-            inner.local_reads = true;
         }
         self
     }
@@ -233,6 +232,47 @@ impl Client {
         self.begin(work, false)
     }
 
+    /// Starts a read, which may need only a replica or the cache in this process.
+    pub(super) fn start_read<T, F>(
+        &self,
+        work: impl FnOnce(kvcore_client::AsyncClient) -> F,
+    ) -> Op<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.begin(work, self.may_have_node())
+    }
+
+    /// Starts a write that takes little time to send. In a shared store, that saves waking the client's thread. A client of an
+    /// in-process node already runs on the node's.
+    pub(super) fn start_write<T, F>(
+        &self,
+        work: impl FnOnce(kvcore_client::AsyncClient) -> F,
+    ) -> Op<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.begin(work, self.is_shared_store())
+    }
+
+    fn may_have_node(&self) -> bool {
+        self.origin().is_none() || self.is_shared_store()
+    }
+
+    /// Polls an operation once on the calling thread, and returns its result if that was enough.
+    fn poll_here<T>(&self, work: &mut BoxFuture<'static, Result<T>>) -> Option<Result<T>> {
+        // A close on another thread must not stop the runtime during the poll.
+        let _runtime = match self.origin() {
+            Some(_) => Some(self.0.runtime.lock().clone()?),
+            None => None,
+        };
+        let _entered = enter(&self.0.handle)?;
+        catch_unwind(AssertUnwindSafe(|| work.now_or_never()))
+            .unwrap_or_else(|_| Some(Err(panicked())))
+    }
+
     /// Starts an operation that takes a timeout from its options, and rejects write conditions.
     pub(super) fn start_unconditional<T, F>(
         &self,
@@ -264,15 +304,19 @@ impl Client {
             return Op::ready(Err(error));
         }
         // Boxed, because each enclosing future would store it twice and be moved with it.
-        let mut work = Box::pin(work(self.0.client.latest().clone()));
-        // Fast path: a local read may complete without a thread switch.
-        if poll_inline
-            && let Some(_entered) = enter(&self.0.handle)
-            && let Some(result) = work.as_mut().now_or_never()
-        {
+        let mut work = work(self.0.client.latest().clone()).boxed();
+        if !(poll_inline && stack::has_room()) {
+            return Op::spawn(&self.0.handle, self.clone().unless_closed(work));
+        }
+        if let Some(result) = self.poll_here(&mut work) {
             return Op::ready(result);
         }
-        Op::spawn(&self.0.handle, self.clone().unless_closed(work))
+        let work = self.clone().unless_closed(work);
+        let runtime = self.0.runtime.lock().clone();
+        match &runtime {
+            Some(runtime) => Op::drive(runtime, work),
+            None => Op::spawn(&self.0.handle, work),
+        }
     }
 
     /// Starts an operation whose result goes to `put_back` if it is never taken; see [`Op::spawn_reclaimable`].
@@ -292,6 +336,23 @@ impl Client {
                 Op::spawn_reclaimable(&self.0.handle, work, put_back)
             }
             Err(error) => Op::ready(Err(error)),
+        }
+    }
+
+    /// As [`start_reclaimable`](Client::start_reclaimable), for a read that may need only a replica in this process.
+    pub(super) fn start_reclaimable_read<T, H>(
+        &self,
+        mut work: BoxFuture<'static, Result<(T, H)>>,
+        put_back: impl Fn(T) + Send + Sync + 'static,
+    ) -> Op<T>
+    where
+        T: Send + 'static,
+        H: Send + 'static,
+    {
+        let may_poll = self.may_have_node() && self.check_open().is_ok() && stack::has_room();
+        match may_poll.then(|| self.poll_here(&mut work)).flatten() {
+            Some(result) => Op::ready_reclaimable(result.map(|(result, _held)| result), put_back),
+            None => self.start_reclaimable(work, put_back),
         }
     }
 

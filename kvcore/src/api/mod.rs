@@ -75,6 +75,8 @@ pub use kv::update::{Step, Update};
 pub use node::Node;
 pub use process::fork::Process;
 pub use process::logs::{LogLevel, LogRecord, Logs};
+#[cfg(feature = "planted")]
+pub use process::stack::CALLER_MAY_POLL;
 #[doc(hidden)]
 pub use store::Store;
 

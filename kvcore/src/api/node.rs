@@ -6,8 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::OptionFuture;
 use kvcore_client::LocalNode;
 use kvcore_node::{Current, Departure, Status, Supervisor, has_single_file_state, prepare_owner};
 use kvcore_runtime::os::Owner;
@@ -64,18 +62,14 @@ struct Lifecycle {
 struct Running {
     node: Supervisor,
     runtime: Arc<Runtime>,
-    clients: Arc<Clients>,
     /// `None` in a shared store, whose participants are registered instead.
     registration: Option<Arc<Registration>>,
 }
 
 impl Running {
     fn close(self, drain: Option<Duration>) -> Result<()> {
-        let Running { node, runtime, clients, registration } = self;
-        let releases = clients.finish_releases();
-        drop(clients);
-        let closing = OptionFuture::from(releases).then(move |_| node.close(drain));
-        let closed = Op::spawn(runtime.handle(), closing).wait();
+        let Running { node, runtime, registration } = self;
+        let closed = Op::spawn(runtime.handle(), node.close(drain)).wait();
         drop((registration, runtime));
         closed
     }
@@ -115,6 +109,7 @@ impl Node {
         let handle = runtime.handle().clone();
         let limits = config.limits.clone();
         let local_reads = config.local_reads;
+        config.is_shared = !drain;
         let mut supervisor = Supervisor::default();
         let start = supervisor.start(config.clone(), system::environment(), !drain);
         let drainer = Drainer::of_node(supervisor.drain.clone());
@@ -143,12 +138,8 @@ impl Node {
             });
             match started.and_then(|()| handle.block_on(watching)) {
                 Ok(mut inner) => {
-                    inner.lifecycle.get_mut().running = Some(Running {
-                        node: supervisor,
-                        runtime,
-                        clients: inner.clients.clone(),
-                        registration,
-                    });
+                    inner.lifecycle.get_mut().running =
+                        Some(Running { node: supervisor, runtime, registration });
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
@@ -318,6 +309,32 @@ impl Node {
         if may_wait() {
             warn_unless_closed(self.close());
         }
+    }
+
+    /// Returns a client like that of a shared store's host, because the simulation has no shared stores. Blocks.
+    ///
+    /// # Errors
+    /// `Unavailable` if the node does not answer.
+    #[cfg(feature = "planted")]
+    pub fn routed_client(&self) -> Result<Client> {
+        use kvcore_client::{HostedNode, Router};
+        use kvcore_rpc::{Identity, Pool};
+
+        let options = crate::api::ClientOptions::default();
+        let runtime = Runtime::start("distkv-client", 1)?;
+        let identity = Identity { cluster: Some(self.cluster()), ..Identity::default() };
+        let limits = options.limits.clone();
+        let endpoints = vec![self.address()];
+        let connect = async move {
+            let pool = Pool::new(identity, None, &limits, system::environment());
+            Ok((pool.clone(), Router::connect(pool, endpoints, Duration::from_secs(2)).await?))
+        };
+        let (pool, router) = Op::spawn(runtime.handle(), connect).wait()?;
+        let hosted = Arc::<HostedNode>::default();
+        hosted.update(self.local());
+        router.set_hosted(hosted, self.0.clients.has_local_reads());
+        let target = super::client::Target::Cluster;
+        Ok(Client::routed(pool, router, target, options, runtime, None).with_cache())
     }
 
     /// A handle for in-process calls that bypass the network.

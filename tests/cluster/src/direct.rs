@@ -72,7 +72,8 @@ impl Direct {
 
 impl Reader for Direct {
     fn read(&self, keys: Vec<Bytes>) -> Vec<Result<Option<Entry>>> {
-        let freshness = Freshness { consistency: Consistency::Linearizable, nearest: true };
+        let freshness =
+            Freshness { consistency: Consistency::Linearizable, nearest: true, tentative: false };
         let get = |key| {
             let client = self.client.clone();
             self.runtime.spawn(async move { client.get(key, freshness, READ_TIMEOUT).await })

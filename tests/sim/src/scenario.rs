@@ -59,6 +59,9 @@ pub struct SeedReport {
 /// Starts the simulation and runs the scenario of one seed.
 pub fn run_seed(seed: u64, options: &Options) -> SeedReport {
     machine::begin(seed, backups::HOST + 1);
+    // The scenario also calls the clients inside nodes, whose deadlines are on their own hosts' clocks.
+    #[cfg(feature = "machine")]
+    kvcore::api::CALLER_MAY_POLL.get_or_init(|| || machine::current_host() != 0);
     if options.steps.is_some() {
         machine::record_steps();
     }

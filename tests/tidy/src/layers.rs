@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "kvcore/crates/node/src/",
         &[
-            "storage lease_marker local_read_metrics saved_changes copy_progress",
+            "storage cache_holders shared_cache lease_marker local_read_metrics saved_changes copy_progress",
             "host",
             "outbox poll_rate pinned_views offline quotas sampler compaction",
             "open_snapshots",

@@ -39,7 +39,7 @@
 //! - `snapshot` makes a client that reads one instant.
 //! - `coordination` has TTLs, leases and locks, `queues` has jobs and workers, and `watch` delivers changes. `background` owns the
 //!   tasks of watches and renewals.
-//! - `cache` answers lease reads in a process that has no replica.
+//! - `cache` answers reads from the cache of the client's own node.
 //! - `recovery` backs up and restores, `key_groups` declares rules, and `operator` sends the requests of operators.
 //! - `misuse` warns about calls that are valid but usually a mistake.
 
@@ -64,7 +64,6 @@ mod watch;
 
 pub use batching::read_queue::ReadResult;
 pub use batching::waiter::Waiter;
-pub use cache::Lookup;
 pub use coordination::holder::{Holder, Renewal};
 pub use kv::found::Found;
 pub use kv::multi_key::Grouping;

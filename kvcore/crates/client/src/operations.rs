@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::background::Background;
 use super::batching::put_queue::Batcher;
 use super::batching::read_queue::ReadBatcher;
-use super::cache::ReadCache;
+use super::cache::CacheAccess;
 use super::retry::{self, WhenBlocked};
 use super::routing::layout::KnownLayout;
 use super::routing::mode::RoutingMode;
@@ -39,7 +39,7 @@ pub struct AsyncClient {
     pub(super) batcher: Batcher,
     pub(super) reads: Arc<ReadBatcher>,
     pub(super) background: Arc<Background>,
-    pub(super) cache: Option<Arc<ReadCache>>,
+    pub(super) cache: Option<Arc<CacheAccess>>,
     /// Whether its scans list keys in order to delete them.
     pub(super) deleting: bool,
     /// Set if it is a snapshot.
@@ -226,6 +226,14 @@ impl AsyncClient {
         }
     }
 
+    /// Whether a request for the partition goes to a node in this process.
+    pub(super) fn is_local(&self, partition: PartitionId, freshness: Freshness) -> bool {
+        match &self.routing {
+            RoutingMode::Here(_) => true,
+            RoutingMode::Routed(router) => router.hosted(partition, freshness).is_some(),
+        }
+    }
+
     /// Stops all renewal. The future, if any, waits briefly for all pending releases.
     pub fn finish_releases(&self) -> Option<impl Future<Output = ()> + use<>> {
         self.background.finish_releases()
@@ -358,7 +366,8 @@ impl AsyncClient {
         };
         // With this version, the node can tell whether it or the client lacks a rule for key groups.
         let rules = Some(self.layout.rules_version());
-        let execute = message::Execute { rules, snapshot, ..execute };
+        let mut execute = message::Execute { rules, snapshot, ..execute };
+        self.prepare_read(&mut execute, &peer, freshness, partition);
         // Mapped, because an async block would hold the call twice.
         let call = self.call(peer, partition, request::Body::Execute(execute), timeout);
         Either::Right(call.map(move |reply| {
@@ -372,6 +381,7 @@ impl AsyncClient {
                     self.background.deletion_counts.learn(&executed.deletion_counts);
                     self.layout.learn(executed.leaves.iter().copied());
                     self.layout.learn_rules(&executed.rules);
+                    self.learn_cache(&executed);
                     Ok(executed)
                 }
                 Ok(_) => Err(unexpected()),

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use kvcore_cache::Cache;
 use kvcore_raft::{Confirmer, Group};
 use kvcore_rpc::Pool;
 use kvcore_rpc::message::{CpuLoad, SplitProgress};
@@ -26,9 +27,9 @@ use tokio::time::Instant;
 
 use super::lease_marker::LeaseMarker;
 use super::local_read_metrics::LocalReadMetrics;
-use super::saved_changes;
 use super::storage::Storage;
 use super::storage::corruption::CorruptReplicas;
+use super::{saved_changes, shared_cache};
 
 /// How long a deletion waits for a stalled engine.
 const ERASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,6 +71,8 @@ pub(super) struct Host {
     pub(super) expiry: Arc<ExpiryLimit>,
     pub(super) local_reads: LocalReadMetrics,
     pub(super) lease_marker: LeaseMarker,
+    /// `None` without `local_reads`, unless the store is shared.
+    pub(super) cache: Option<Cache>,
     pub(super) confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// The replicas that run but do not serve. They stay here until they have stopped, because the task that stops them
@@ -109,6 +112,7 @@ impl Host {
             local_reads: LocalReadMetrics::new()
                 .map_err(|error| Error::internal("cannot create a metric").because(error))?,
             lease_marker: LeaseMarker::load(storage.directory()),
+            cache: shared_cache::create(options, storage.directory(), &env),
             confirmer: Confirmer::new(pool.clone(), config.timers.heartbeat),
             node,
             config,
@@ -139,16 +143,13 @@ impl Host {
         self.replicas.read().get(&partition).cloned()
     }
 
-    pub(super) fn has_replica(&self, partition: PartitionId) -> bool {
-        self.replicas.read().contains_key(&partition)
-    }
-
     pub(super) fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
     }
 
     /// Ends the read leases before the node stops, so that writes do not wait for them to expire.
     pub(super) async fn release_read_leases(&self) {
+        self.cache.iter().for_each(|cache| shared_cache::close(cache, self.storage.directory()));
         let replicas = self.replicas();
         let released = replicas
             .iter()
@@ -342,6 +343,7 @@ impl Host {
             expiry: self.expiry.clone(),
             confirmer: self.confirmer.clone(),
             signal: self.signal.clone(),
+            cache: self.cache.clone(),
         })
         .await
         .inspect(|replica| {

@@ -37,7 +37,8 @@
 //!
 //! Each module imports only from earlier lines of this list, which `tests/tidy/src/layers.rs` enforces.
 //!
-//! - `storage` has the data directory, the log and the engine. `lease_marker` records that caches may hold leases, and
+//! - `storage` has the data directory, the log and the engine. `shared_cache` creates the read cache, and `cache_holders` has
+//!   its leases. `lease_marker` records that other nodes' caches may hold leases, and
 //!   `local_read_metrics` counts local reads. `saved_changes` keeps the keys that the archive lacks across a restart, and
 //!   `copy_progress` describes the progress of a copy.
 //! - `host` owns the partition replicas on this node.
@@ -54,6 +55,7 @@
 //! - `lifecycle` starts the node and its tasks, joins or creates a cluster, and stops the node.
 
 mod admin;
+mod cache_holders;
 mod compaction;
 mod context;
 mod copy_progress;
@@ -75,6 +77,7 @@ mod replicas;
 mod sampler;
 mod saved_changes;
 mod service;
+mod shared_cache;
 mod storage;
 
 pub use admin::checks::HealthReport;

@@ -27,7 +27,7 @@ impl LocalReadMetrics {
             )?,
             cached: IntCounter::new(
                 "distkv_cached_reads_total",
-                "Keys of the partitions led here that processes have read from their caches.",
+                "Keys that processes have read from this node's cache.",
             )?,
             without_message: IntCounter::new(
                 "distkv_reads_without_message_total",

@@ -56,8 +56,12 @@ impl Sampler {
         Ok(std::mem::take(&mut *sample.lock()))
     }
 
+    pub(super) fn is_active(&self) -> bool {
+        self.active.load(Ordering::Relaxed)
+    }
+
     pub(super) fn record(&self, origin: &Origin, execute: &Execute, env: &Environment) {
-        if !self.active.load(Ordering::Relaxed) {
+        if !self.is_active() {
             return;
         }
         let mut samples = self.samples.lock();

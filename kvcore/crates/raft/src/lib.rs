@@ -8,7 +8,7 @@
 //! Payloads are opaque bytes, so all groups have one type: each instantiation of openraft costs a minute of compile time. The
 //! owner of a group supplies what depends on their meaning. [`Apply`] is its state machine. An `Observer` sees the payloads that
 //! a follower receives, so that a local read can skip those that do not affect it. `OwnerLeases` are leases that the owner grants
-//! to other processes, which the group revokes together with those of its followers.
+//! to other processes, which the group revokes together with those of its followers. A `Listener` keeps the node's cache current.
 //!
 //! # Invariants
 //!
@@ -56,6 +56,7 @@ mod group_lock;
 #[path = "journal_test.rs"]
 mod journal;
 mod lease;
+mod listener;
 mod membership;
 mod read_lease;
 mod replication;
@@ -65,10 +66,12 @@ mod types;
 mod vote_hold;
 
 pub use grants::OwnerLeases;
+pub use group::confirm::Witness;
 pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions};
 pub use group_lock::GroupLock;
+pub use listener::Listener;
 pub use read_lease::{Observer, OnReceived, ValidReadLease};
 pub use replication::confirmer::Confirmer;
 pub use snapshot::staging::Staging;

@@ -12,6 +12,8 @@ use kvcore_rpc::message;
 use kvcore_types::{Bug, injected};
 use parking_lot::Mutex;
 
+use crate::listener::Listener;
+
 /// Examines the payloads that a follower receives.
 pub trait Observer: Send + Sync {
     /// Gets the payloads of an append that follows the index `previous`, each with its index.
@@ -40,6 +42,7 @@ struct State {
     granted: u64,
     received: u64,
     observer: Option<Arc<dyn Observer>>,
+    listener: Option<Arc<dyn Listener>>,
 }
 
 /// A valid lease.
@@ -66,6 +69,10 @@ impl State {
 }
 
 impl ReadLease {
+    pub(super) fn new(listener: Option<Arc<dyn Listener>>) -> ReadLease {
+        ReadLease(Arc::new(Mutex::new(State { listener, ..State::default() })))
+    }
+
     /// Shows the appends from now on to an observer, or to none.
     pub fn set_observer(&self, observer: Option<Arc<dyn Observer>>) {
         self.0.lock().observer = observer;
@@ -101,6 +108,16 @@ impl ReadLease {
         let mut state = self.0.lock();
         state.until = Duration::ZERO;
         state.revocations += 1;
+        if let Some(listener) = &state.listener {
+            listener.read_lease_ended();
+        }
+    }
+
+    /// The boot time at which the lease ends, and the index of its grant. No later entry commits before then unless it has
+    /// been appended here.
+    pub fn grant(&self) -> (Duration, u64) {
+        let state = self.0.lock();
+        (state.until, state.granted)
     }
 
     /// The lease, if it is valid at that time.

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kvcore_runtime::os;
 use kvcore_types::access::Principal;
-use kvcore_types::{ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result};
+use kvcore_types::{ClusterId, Error, Kind, NodeId, Owner, Result};
 
 use super::accepted::Accepted;
 use super::cluster_time::ClusterTime;
@@ -97,10 +97,9 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// Whether the node has a replica of a partition, for the clients in its process.
-    #[doc(hidden)]
-    fn has_replica(&self, _partition: PartitionId) -> bool {
-        false
+    /// The node's read cache, for the clients in its process.
+    fn cache(&self) -> Option<kvcore_cache::Reader> {
+        None
     }
 
     /// Records that admission control rejected a request.

@@ -58,6 +58,9 @@ pub const STOPS: FeatureLevel = 19;
 /// A commit can add to an integer, nodes serve snapshots, and a restore can close a prefix to other writers.
 pub const SNAPSHOTS: FeatureLevel = 19;
 
+/// The processes of a shared store read their node's cache. An earlier release could take over without waiting for its end.
+pub const SHARED_CACHE: FeatureLevel = 19;
+
 /// The level of the previous release: the lowest at which this version runs a cluster, and from which it upgrades by rolling.
 pub const OLDEST: FeatureLevel = EVICTION;
 

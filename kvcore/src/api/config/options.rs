@@ -34,7 +34,11 @@ pub struct CallOptions {
 
 impl CallOptions {
     pub(in crate::api) fn freshness(&self) -> Freshness {
-        Freshness { consistency: self.consistency, nearest: self.prefer == Prefer::Nearest }
+        Freshness {
+            consistency: self.consistency,
+            nearest: self.prefer == Prefer::Nearest,
+            tentative: false,
+        }
     }
 
     /// Rejects write conditions, which multi-key calls do not support.
@@ -106,6 +110,7 @@ impl ScanOptions {
             freshness: Freshness {
                 consistency: self.consistency,
                 nearest: self.prefer == Prefer::Nearest,
+                tentative: false,
             },
             timeout: self.timeout.unwrap_or(timeout),
         }

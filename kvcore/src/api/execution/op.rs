@@ -1,5 +1,6 @@
 //! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
 
+mod driven;
 mod threads;
 
 use std::any::Any;
@@ -19,6 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
+use self::driven::Driven;
 use super::callbacks::{self, Callback, in_callback, run};
 
 /// Caps a single wait, so that its deadline cannot overflow.
@@ -45,6 +47,8 @@ enum Work {
     /// The caller itself, and the operation has not been polled.
     Immediate,
     Task(AbortHandle),
+    /// The thread that waits for it, or else a task.
+    Driven(Arc<Driven>),
     /// A request shared with other operations, on this runtime.
     Batched(Handle),
 }
@@ -134,6 +138,16 @@ impl<T: Send + 'static> Op<T> {
         Op::new(shared, Work::Immediate)
     }
 
+    /// As [`ready`](Op::ready), but a result that is never taken goes to `put_back`.
+    pub(in crate::api) fn ready_reclaimable(
+        result: Result<T>,
+        put_back: impl Fn(T) + Send + Sync + 'static,
+    ) -> Op<T> {
+        let shared = Shared::pending(Some(Box::new(put_back)));
+        shared.finish(result);
+        Op::new(shared, Work::Immediate)
+    }
+
     /// Blocks until the operation completes, and takes the result.
     ///
     /// # Errors
@@ -168,6 +182,9 @@ impl<T: Send + 'static> Op<T> {
     fn state_within(&self, timeout: Duration) -> Result<MutexGuard<'_, State<T>>> {
         may_wait()?;
         let deadline = Instant::now() + timeout.min(MAX_WAIT);
+        if let Work::Driven(driven) = &self.work {
+            driven.run_until(Some(deadline));
+        }
         let mut state = self.shared.state.lock();
         while matches!(*state, State::Pending { .. }) {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -201,6 +218,9 @@ impl<T: Send + 'static> Op<T> {
 
     /// Runs the callback now if the operation is complete, and otherwise stores `wrap(callback)`.
     fn set_callback(&self, callback: Callback, wrap: impl FnOnce(Callback) -> Callback) {
+        if let Work::Driven(driven) = &self.work {
+            driven.leave_to_runtime();
+        }
         let mut state = self.shared.state.lock();
         if let State::Pending { callback: slot, .. } = &mut *state {
             *slot = Some(wrap(callback));
@@ -229,6 +249,7 @@ impl<T: Send + 'static> Op<T> {
         match &self.work {
             Work::Done | Work::Immediate => {}
             Work::Task(task) => task.abort(),
+            Work::Driven(driven) => driven.cancel(),
             Work::Batched(_) if self.is_ready() => {}
             Work::Batched(runtime) => {
                 let shared = self.shared.clone();
@@ -417,7 +438,7 @@ impl<T> Drop for Completer<T> {
     }
 }
 
-fn panicked() -> Error {
+pub(in crate::api) fn panicked() -> Error {
     Error::internal("an operation panicked")
 }
 

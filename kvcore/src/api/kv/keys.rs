@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kvcore_types::expiry::Expiry;
-use kvcore_types::{Change, Consistency, Error, Outcome, Revision};
+use kvcore_types::{Change, Error, Outcome, Revision};
 
 use super::results::Entry;
 use crate::api::client::Client;
@@ -17,23 +17,20 @@ impl Client {
     /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`.
     pub fn get(&self, key: Bytes, options: CallOptions) -> Op<Option<Entry>> {
         let freshness = options.freshness();
-        let timeout = self.timeout(&options);
-        if self.has_local_reads()
-            && freshness.consistency == Consistency::Lease
-            && let Some(get) = self.get_cached(&key, freshness, timeout)
+        if let Ok(client) = self.opened()
+            && let Some(found) = client.get_cached(&key, freshness)
         {
-            return get;
+            return Op::ready(Ok(Entry::of(found)));
         }
+        let timeout = self.timeout(&options);
         if self.origin().is_some()
             && let Some(get) = self.get_batched(&key, freshness, timeout)
         {
             return get;
         }
-        let get = move |client: kvcore_client::AsyncClient| async move {
+        self.start_read(move |client| async move {
             Ok(Entry::of(client.get(key, freshness, timeout).await?))
-        };
-        // It may need only a replica in this process.
-        self.begin(get, self.origin().is_none() || self.is_shared_store())
+        })
     }
 
     /// Sets the value of a key and returns the new revision. `if_revision` or `if_absent` makes it conditional.
@@ -53,7 +50,7 @@ impl Client {
         let timeout = self.timeout(&call);
         if expiry != Expiry::Never || fence.is_some() {
             let write = (Change::Put { key, value }, expiry);
-            return self.start(move |client| async move {
+            return self.start_write(move |client| async move {
                 kvcore_client::revision(client.write(write, fence, condition?, timeout).await?)
             });
         }
@@ -64,7 +61,9 @@ impl Client {
             },
             _ => (key, value),
         };
-        self.start(move |client| async move { client.put(key, value, condition?, timeout).await })
+        self.start_write(
+            move |client| async move { client.put(key, value, condition?, timeout).await },
+        )
     }
 
     /// Deletes a key and returns whether it existed. `if_revision` makes it conditional.
@@ -76,11 +75,12 @@ impl Client {
         let condition = call.condition();
         let timeout = self.timeout(&call);
         if fence.is_none() {
-            return self
-                .start(move |client| async move { client.delete(key, condition?, timeout).await });
+            return self.start_write(move |client| async move {
+                client.delete(key, condition?, timeout).await
+            });
         }
         let write = (Change::Delete { key }, Expiry::Never);
-        self.start(move |client| async move {
+        self.start_write(move |client| async move {
             let outcome = client.write(write, fence, condition?, timeout).await?;
             Ok(outcome == Outcome::Deleted { existed: true })
         })
@@ -95,7 +95,7 @@ impl Client {
     pub fn increment(&self, key: Bytes, by: i64, options: impl Into<UpdateOptions>) -> Op<i64> {
         let UpdateOptions { call: options, ttl } = options.into();
         let timeout = self.timeout(&options);
-        self.start(move |client| async move {
+        self.start_write(move |client| async move {
             if options.condition()?.is_some() {
                 return Err(Error::invalid_argument(
                     "increment does not accept a condition (if_revision, if_absent)",
@@ -110,8 +110,8 @@ impl Client {
     #[doc(hidden)]
     pub fn increment_within(&self, key: Bytes, by: i64, around: [Bytes; 2]) -> Op<Option<i64>> {
         let timeout = self.default_timeout();
-        self.start(
-            move |client| async move { client.increment_within(key, by, around, timeout).await },
-        )
+        self.start_write(move |client| async move {
+            client.increment_within(key, by, around, timeout).await
+        })
     }
 }

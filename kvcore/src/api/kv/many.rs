@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvcore_client::{Grouping, Keep};
 use kvcore_types::expiry::Expiry;
-use kvcore_types::{Change, Consistency, Result, Revision, limits};
+use kvcore_types::{Change, Result, Revision, limits};
 
 use super::results::{Changed, Entry};
 use crate::api::client::Client;
@@ -46,10 +46,14 @@ impl Client {
         options: CallOptions,
     ) -> Op<Vec<Result<Option<Entry>>>> {
         let freshness = options.freshness();
+        if options.unconditional().is_ok()
+            && let Ok(client) = self.opened()
+            && let Some(found) = client.get_many_cached(&keys, freshness)
+        {
+            return Op::ready(Ok(found.into_iter().map(|found| Ok(Entry::of(found))).collect()));
+        }
         let timeout = self.timeout(&options);
-        let local = self.has_local_reads()
-            && freshness.consistency == Consistency::Lease
-            && keys.len() <= limits::READ_BATCH;
+        let is_small = keys.len() <= limits::READ_BATCH;
         let get = move |client: kvcore_client::AsyncClient| async move {
             options.unconditional()?;
             let found = client.get_many_by(grouping, keys, freshness, timeout).await?;
@@ -60,7 +64,7 @@ impl Client {
             }
             Ok(found.into_iter().map(|found| found.map(Entry::of)).collect())
         };
-        self.begin(get, local)
+        if is_small { self.start_read(get) } else { self.start(get) }
     }
 
     /// Sets the values of many keys and returns their new revisions, in order. As [`batch`](Client::batch).
@@ -109,7 +113,9 @@ impl Client {
     /// As [`Scan::next`](crate::api::Scan::next).
     pub fn count(&self, prefix: Bytes, options: CallOptions) -> Op<u64> {
         let freshness = options.freshness();
-        self.start_unconditional(options, move |client, timeout| async move {
+        let timeout = self.timeout(&options);
+        self.start_read(move |client| async move {
+            options.unconditional()?;
             client.count(prefix, freshness, timeout).await
         })
     }
@@ -118,7 +124,7 @@ impl Client {
     #[doc(hidden)]
     pub fn count_mapping(&self, prefix: Bytes) -> Op<u64> {
         let timeout = self.default_timeout();
-        self.start(move |client| async move { client.count_mapping(prefix, timeout).await })
+        self.start_read(move |client| async move { client.count_mapping(prefix, timeout).await })
     }
 
     /// Deletes the keys with a prefix and returns their number. It is not atomic: keys that are written meanwhile may

@@ -2,14 +2,12 @@
 //!
 //! - `keys` reads and writes one key, and `many` several keys or a prefix.
 //! - `batched` starts the puts and gets that share a request.
-//! - `cached` starts the gets that the read cache answers or keeps.
 //! - `results` has the results of reads and writes.
 //! - `scan` reads a range.
 //! - `transaction` has transactions and commits.
 //! - `update` is the read-modify-write of one key.
 
 mod batched;
-mod cached;
 mod keys;
 mod many;
 pub(super) mod results;

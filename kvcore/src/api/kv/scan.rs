@@ -140,7 +140,7 @@ impl Scan {
             Ok((pairs, scan))
         };
         let returned = Arc::clone(&self.returned);
-        self.client.start_reclaimable(work, move |pairs| returned.add(pairs))
+        self.client.start_reclaimable_read(Box::pin(work), move |pairs| returned.add(pairs))
     }
 
     /// Pushes back unused pairs from the last page. They are returned next, in order.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use kvcore_types::expiry::{Expiry, Fence, TtlOptions};
 use kvcore_types::transaction::{Check, Part};
-use kvcore_types::{Change, Consistency, Error, Kind, Result};
+use kvcore_types::{Change, Consistency, Error, Kind, Result, limits};
 
 use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
@@ -115,7 +115,8 @@ impl Transaction {
     /// `Unavailable` instead of `Timeout`; `Conflict` if the attempt keeps repeating reads that are out of date.
     pub fn get(&self, key: Bytes) -> Op<Option<Bytes>> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| async move { Ok(attempt.get_many(&[key]).await?.pop().flatten()) })
+        self.client
+            .start_read(|_| async move { Ok(attempt.get_many(&[key]).await?.pop().flatten()) })
     }
 
     /// The values of many keys, in order.
@@ -124,7 +125,9 @@ impl Transaction {
     /// As [`get`](Transaction::get).
     pub fn get_many(&self, keys: Vec<Bytes>) -> Op<Vec<Option<Bytes>>> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| async move { attempt.get_many(&keys).await })
+        let is_small = keys.len() <= limits::READ_BATCH;
+        let get = |_| async move { attempt.get_many(&keys).await };
+        if is_small { self.client.start_read(get) } else { self.client.start(get) }
     }
 
     /// The keys and values of a range. The transaction conflicts if a key in the part that was read is added, changed or
@@ -134,7 +137,7 @@ impl Transaction {
     /// `InvalidArgument` for a weaker consistency level; `TooLarge` above 256 ranges; as [`get`](Transaction::get).
     pub fn scan(&self, options: ScanOptions) -> Op<Vec<(Bytes, Bytes)>> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| async move {
+        self.client.start_read(|_| async move {
             linearizable(options.consistency)?;
             attempt.scan(options.query(std::time::Duration::ZERO)).await
         })
@@ -156,7 +159,7 @@ impl Transaction {
     /// `Conflict` if the key exists, after which the transaction can go on; otherwise as [`increment`](Transaction::increment).
     pub fn put_if_absent(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Op<()> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| {
+        self.client.start_read(|_| {
             attempt.begin_call();
             async move {
                 let put = attempt.put_if_absent(key, value, expiry).await;
@@ -175,7 +178,7 @@ impl Transaction {
     /// this call is cancelled, or has not completed by then.
     pub fn increment(&self, key: Bytes, by: i64, ttl: TtlOptions) -> Op<i64> {
         let attempt = self.attempt.clone();
-        self.client.start(|_| {
+        self.client.start_read(|_| {
             attempt.begin_call();
             async move {
                 let sum = attempt.increment(key, by, ttl).await;
@@ -244,7 +247,7 @@ impl Transaction {
     /// # Errors
     /// `Conflict` if something that the transaction read has changed; otherwise as [`Client::commit`].
     pub fn commit(&self) -> Op<()> {
-        self.client.start(|_| self.attempt.commit_once())
+        self.start_end(|_| self.attempt.commit_once())
     }
 
     /// Another name for [`commit`](Transaction::commit).
@@ -275,10 +278,23 @@ impl Transaction {
     #[doc(hidden)]
     pub fn finish(&self, commit: bool) -> Op<Option<Transaction>> {
         let client = self.client.clone();
-        self.client.start(|_| {
+        self.start_end(|_| {
             let finished = self.attempt.finish(commit);
             async move { Ok(finished.await?.map(|attempt| Transaction { client, attempt })) }
         })
+    }
+
+    /// Starts the end of the attempt. Preparing that of a large one would hold up an asynchronous caller.
+    fn start_end<T, F>(&self, end: impl FnOnce(kvcore_client::AsyncClient) -> F) -> Op<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        // A forked child must not take the attempt's lock.
+        match self.client.opened().is_ok() && self.attempt.is_small() {
+            true => self.client.start_write(end),
+            false => self.client.start(end),
+        }
     }
 }
 

@@ -23,26 +23,11 @@ struct Shared {
     cluster: ClusterId,
     partitions: u16,
     peer: Peer,
-    /// With `local_reads`, the owner of their read cache.
-    cache: Option<AsyncClient>,
 }
 
 impl Shared {
-    fn new(
-        (cluster, partitions, peer): (ClusterId, u16, Peer),
-        limits: &Limits,
-        local_reads: bool,
-    ) -> Shared {
-        let mut shared = Shared { cluster, partitions, peer, cache: None };
-        shared.cache = local_reads.then(|| shared.client(limits).with_cache());
-        shared
-    }
-
-    fn client(&self, limits: &Limits) -> AsyncClient {
-        let routing = RoutingMode::Here(self.peer.clone());
-        let client = AsyncClient::new(routing, limits.clone(), system::environment());
-        let client = client.with_partitions(self.partitions);
-        self.cache.iter().fold(client, AsyncClient::with_cache_of)
+    fn new((cluster, partitions, peer): (ClusterId, u16, Peer)) -> Shared {
+        Shared { cluster, partitions, peer }
     }
 }
 
@@ -54,7 +39,7 @@ impl Clients {
         limits: Limits,
         local_reads: bool,
     ) -> Arc<Clients> {
-        let shared = Mutex::new(Shared::new(first, &limits, local_reads));
+        let shared = Mutex::new(Shared::new(first));
         Arc::new(Clients { current, limits, local_reads, shared })
     }
 
@@ -64,7 +49,12 @@ impl Clients {
 
     /// A client of the node's present cluster, with the id of that.
     pub(super) fn client(&self) -> (ClusterId, AsyncClient) {
-        self.with_shared(|shared| (shared.cluster, shared.client(&self.limits)))
+        self.with_shared(|shared| {
+            let routing = RoutingMode::Here(shared.peer.clone());
+            let client = AsyncClient::new(routing, self.limits.clone(), system::environment());
+            let client = client.with_partitions(shared.partitions);
+            (shared.cluster, if self.local_reads { client.with_cache() } else { client })
+        })
     }
 
     /// The node's present cluster, and the peer for it.
@@ -87,17 +77,11 @@ impl Clients {
         client.spawn_follower(task.boxed());
     }
 
-    /// Ends the leases of the read cache. The future, if any, waits briefly for that.
-    pub(super) fn finish_releases(&self) -> Option<impl Future<Output = ()> + use<>> {
-        self.shared.lock().cache.as_ref()?.finish_releases()
-    }
-
     fn with_shared<T>(&self, read: impl FnOnce(&Shared) -> T) -> T {
         let mut shared = self.shared.lock();
         let present = self.current.connect();
         if present.0 != shared.cluster {
-            shared.cache.iter().for_each(AsyncClient::close);
-            *shared = Shared::new(present, &self.limits, self.local_reads);
+            *shared = Shared::new(present);
         }
         read(&shared)
     }

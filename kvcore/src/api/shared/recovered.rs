@@ -91,7 +91,7 @@ impl Follower {
         let old = self.connection.replace(Connection::new(pool.clone(), &router));
         let routing = RoutingMode::Routed(router);
         let client = AsyncClient::new(routing, self.limits.clone(), system::environment());
-        if !self.client.replace(if local_reads { client.with_cache() } else { client }) {
+        if !self.client.replace(client.with_cache()) {
             pool.close().await;
         }
         old.pool.close().await;

@@ -1,14 +1,18 @@
-//! `--local-reads`: every node's own process keeps rereading a few keys, from its cache if it has no replica of them.
+//! `--local-reads`: every node's own process keeps rereading a few keys, mostly from its cache. It uses a client inside the node,
+//! and one with its own routes, like that of a shared store.
 //!
 //! A key's revision only grows, so its reads are linearizable if none returns a lower one than a call that had ended before.
-//! `targeted` times faults against the leases of the caches.
+//! `targeted` times faults against the leases of the caches. `deposed` sends reads to a leader that has been replaced, and
+//! `old_worker` holds a lease as a worker of 0.4.0 does.
 
+mod deposed;
+mod old_worker;
 pub mod targeted;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -20,7 +24,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::{connect, sleep_if_idle, with_timeout};
-use crate::machine;
+use crate::machine::{self, HostId};
 use crate::nodes::{PLAIN_PARTITION, key_in};
 
 /// The workload uses the partitions before the plain one.
@@ -86,20 +90,14 @@ impl Caches {
         Caches { history, threads: Vec::new() }
     }
 
-    /// Starts a writer for each partition, one of transactions, one of keys with a TTL, and a reader that is no member
-    /// and has a cache, like a worker of a shared store.
+    /// Starts a writer for each partition, one of transactions, and one of keys with a TTL.
     pub fn start(&mut self, endpoints: &[String]) {
-        for nth in 0..ROOTS + 3 {
+        for nth in 0..ROOTS + 2 {
             let history = self.history.clone();
             let endpoints = endpoints.join(",");
             self.threads.push(thread::spawn(move || {
                 let client = connect(&endpoints);
                 let mut random = history.random(nth);
-                if nth == ROOTS + 2 {
-                    #[cfg(feature = "machine")]
-                    let client = client.with_read_cache();
-                    return history.read(&client);
-                }
                 while history.pause(&mut random, 12) {
                     match nth {
                         0..ROOTS if random.random() => {
@@ -132,8 +130,28 @@ impl Caches {
 /// Starts the reader of a node that has started. Call it on the node's host.
 pub fn read_in(node: &Node) {
     if let (Some(history), Ok(client)) = (CURRENT.lock().unwrap().clone(), node.client()) {
-        machine::spawn_on(machine::current_host(), move || history.read(&client));
+        let node = node.clone();
+        machine::spawn_on(machine::current_host(), move || {
+            let routed = routed_client(&node);
+            drop(node);
+            history.read(&client, routed.as_ref());
+        });
     }
+}
+
+/// A client like that of a shared store's host. Call it on the node's host.
+fn routed_client(node: &Node) -> Option<Client> {
+    #[cfg(feature = "machine")]
+    return node.routed_client().ok();
+    #[cfg(not(feature = "machine"))]
+    node.client().ok()
+}
+
+/// Makes a call on a node's host, whose clock a reader of its cache needs.
+fn call_on<T: Send + 'static>(host: HostId, call: impl FnOnce() -> T + Send + 'static) -> T {
+    let (sender, result) = mpsc::channel();
+    machine::spawn_on(host, move || sender.send(call()).unwrap_or(()));
+    result.recv().unwrap()
 }
 
 fn options() -> CallOptions {
@@ -163,14 +181,16 @@ impl History {
         !self.stopped.load(SeqCst)
     }
 
-    fn read(&self, client: &Client) {
+    fn read(&self, in_node: &Client, routed: Option<&Client>) {
         let mut random = self.random(8 + machine::current_host());
         while self.pause(&mut random, 1) {
             let focus = Some(self.focus.load(SeqCst)).filter(|root| *root < ROOTS);
             let registers = &self.registers[focus.unwrap_or_else(|| random.random_range(0..ROOTS))];
-            let result = match random.random_range(0..8) {
+            let client = routed.filter(|_| random.random_ratio(1, 3)).unwrap_or(in_node);
+            let result = match random.random_range(0..9) {
                 0 => self.get_pair(client, PAIR.map(|nth| &registers[nth])),
                 1 if focus.is_none() => self.get_expiring(client),
+                8 => self.get_with(client, &registers[SHARED], with_timeout(TIMEOUT)),
                 nth => self.get(client, registers.get(nth - 1).unwrap_or(&registers[SHARED])),
             };
             if result.is_err_and(|error| error.kind() == Kind::Closed) {
@@ -183,7 +203,7 @@ impl History {
         let host = machine::current_host();
         let now = machine::elapsed();
         self.violation
-            .get_or_init(|| format!("a lease read of {key:?} on host {host} at {now:?} {what}"));
+            .get_or_init(|| format!("a read of {key:?} on host {host} at {now:?} {what}"));
     }
 
     fn put(&self, client: &Client, register: &Register) {
@@ -239,8 +259,12 @@ impl History {
     }
 
     fn get(&self, client: &Client, register: &Register) -> Result<()> {
+        self.get_with(client, register, options())
+    }
+
+    fn get_with(&self, client: &Client, register: &Register, options: CallOptions) -> Result<()> {
         let seen = register.seen.load(SeqCst);
-        let get = client.get(register.key.clone(), options());
+        let get = client.get(register.key.clone(), options);
         let is_immediate = get.is_ready();
         self.check(register, seen, get.wait()?.as_ref());
         self.immediate[machine::current_host()].fetch_add(is_immediate.into(), SeqCst);

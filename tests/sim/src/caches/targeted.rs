@@ -1,6 +1,7 @@
 //! Times faults against the lease of a cache, which is too short for two random ones to coincide in it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::{Caches, GROUPED, History, ROOTS, SHARED, TTL, options};
+use super::{Caches, GROUPED, History, ROOTS, SHARED, TTL, call_on, deposed, old_worker, options};
 use crate::clients::connect;
 use crate::machine::{self, HostId, Link};
 use crate::nodes::{NodeSlot, address, key_in};
@@ -18,8 +19,6 @@ use crate::scenario::{RECOVERY_TIMEOUT, cluster_healthy, wait, wait_until};
 
 /// All have `local_reads`, and one of them has no replica of a partition.
 const HOSTS: [HostId; 4] = [1, 2, 3, 5];
-/// That of all thin clients.
-const WORKER: HostId = 0;
 /// Longer than a lease.
 const OUTAGE: Duration = Duration::from_millis(1000);
 
@@ -32,6 +31,7 @@ enum Event {
     Pause,
     Kill,
     Isolation,
+    DeposedLeader,
     /// The holder is also cut off during the following ones.
     Transfer,
     Split,
@@ -41,14 +41,15 @@ enum Event {
 struct Cluster<'a> {
     slots: [NodeSlot; 4],
     admin: Client,
-    history: &'a History,
+    history: &'a Arc<History>,
     random: SmallRng,
 }
 
 /// Runs some of the events on four nodes, and leaves the hosts empty.
 pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String> {
     use Event::{
-        Declaration, Isolation, Kill, Pause, SlowLinks, SoleVoterRestart, Split, Transfer, Ttl,
+        Declaration, DeposedLeader, Isolation, Kill, Pause, SlowLinks, SoleVoterRestart, Split,
+        Transfer, Ttl,
     };
     let mut caches = Caches::new(seed, true);
     let mut slots = HOSTS.map(|host| NodeSlot::new(host, None));
@@ -64,9 +65,9 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     let mut cluster = Cluster { slots, admin, history: &history, random };
     // The last one changes the cluster permanently.
     let events = match seed % 3 {
-        0 => [SlowLinks, Pause, Declaration, Split],
-        1 => [SlowLinks, Ttl, Kill, SoleVoterRestart],
-        _ => [SlowLinks, Isolation, Transfer, Split],
+        0 => [SlowLinks, Pause, DeposedLeader, Declaration, Split],
+        1 => [SlowLinks, Ttl, Kill, DeposedLeader, SoleVoterRestart],
+        _ => [SlowLinks, Isolation, DeposedLeader, Transfer, Split],
     };
     let result = events.into_iter().try_for_each(|event| {
         *counts.entry(format!("(caches: {event:?})")).or_default() += 1;
@@ -99,9 +100,7 @@ impl Cluster<'_> {
         let (replicas, others): (Vec<_>, Vec<_>) =
             (0..HOSTS.len()).partition(|nth| placed.nodes.contains(&self.id(*nth).to_string()));
         let holder = *others.choose(&mut self.random).ok_or("every node has a replica")?;
-        // A restarted node would wait for a member that is cut off.
-        let is_worker = matches!(event, Event::SoleVoterRestart);
-        let host = if is_worker { WORKER } else { HOSTS[holder] };
+        let host = HOSTS[holder];
         let partition = PartitionId(root as u16);
         self.history.focus.store(root, SeqCst);
         let hits = || self.history.immediate[host].load(SeqCst);
@@ -123,6 +122,16 @@ impl Cluster<'_> {
                 // Long enough for its renewal to time out.
                 thread::sleep(2 * OUTAGE);
             }
+            Event::DeposedLeader => {
+                let leads = |nth: &&usize| placed.leader == Some(self.id(**nth).to_string());
+                let leader = *replicas.iter().find(leads).ok_or("no leader")?;
+                let follower = *replicas.iter().find(|nth| !leads(nth)).ok_or("no follower")?;
+                let follower = (HOSTS[follower], self.slots[follower].node().unwrap());
+                let key = key_in(root, "deposed");
+                if deposed::is_stale(HOSTS[leader], follower, &key).map_err(failed)? {
+                    self.history.fail("missed a write of the next leader", &key);
+                }
+            }
             Event::Transfer => {
                 let to = *replicas.choose(&mut self.random).unwrap();
                 let to = self.id(to);
@@ -136,14 +145,20 @@ impl Cluster<'_> {
             }
             Event::SoleVoterRestart => {
                 let voter = replicas[0];
-                set_links(host, Link::cut);
+                let key = key_in(root, "cached by a worker");
+                let cached = old_worker::cache(&address(HOSTS[voter]), partition, key.clone());
+                let cached_until = cached.map_err(failed)?;
                 self.slots[voter].kill();
                 self.slots[voter].start(&[]);
                 let client = self.slots[holder].node().unwrap().client().map_err(failed)?;
-                for _ in 0..20 {
-                    thread::sleep(OUTAGE / 50);
-                    self.history.put(&client, &self.history.registers[root][SHARED]);
+                let written = key.clone();
+                let put = call_on(host, move || {
+                    client.put(written, Bytes::new(), CallOptions::default()).wait()
+                });
+                if put.is_ok() && machine::elapsed() < cached_until {
+                    self.history.fail("could still hit a worker's cache after a write", &key);
                 }
+                self.history.put(&self.admin, &self.history.registers[root][SHARED]);
             }
         }
         thread::sleep(OUTAGE);
@@ -160,23 +175,19 @@ impl Cluster<'_> {
         self.slots[nth].node().unwrap().id()
     }
 
-    /// A declaration moves an absent key to another partition, where it is then written. A worker that has cached
-    /// its absence is cut off, because any reply would tell it of the new rule.
-    fn check_declaration(&self, root: usize, writer: usize) -> kvcore::api::Result<()> {
-        let worker = connect(&HOSTS.map(address).join(","));
-        #[cfg(feature = "machine")]
-        let worker = worker.with_read_cache();
-        let client = self.slots[writer].node().unwrap().client()?;
-        let register = &self.history.registers[root][GROUPED];
-        // The first read only obtains the lease.
-        for _ in 0..3 {
-            drop(self.history.get(&worker, register));
-            thread::sleep(OUTAGE / 50);
-        }
-        client.colocate("cached/".into(), 1, CallOptions::default()).wait()?;
-        set_links(WORKER, Link::cut);
-        self.history.put(&client, register);
-        drop(self.history.get(&worker, register));
+    /// A declaration moves an absent key to another partition, where it is then written.
+    fn check_declaration(&self, root: usize, holder: usize) -> kvcore::api::Result<()> {
+        let client = self.slots[holder].node().unwrap().client()?;
+        let get = || {
+            let client = client.clone();
+            let history = self.history.clone();
+            let get = move || history.get(&client, &history.registers[root][GROUPED]);
+            drop(call_on(HOSTS[holder], get));
+        };
+        get();
+        self.admin.colocate("cached/".into(), 1, CallOptions::default()).wait()?;
+        self.history.put(&self.admin, &self.history.registers[root][GROUPED]);
+        get();
         Ok(())
     }
 
@@ -184,12 +195,17 @@ impl Cluster<'_> {
     fn check_ttl(&self, root: usize, holder: usize) -> kvcore::api::Result<()> {
         let key = key_in(root, "cached until");
         let client = self.slots[holder].node().unwrap().client()?;
+        let get = || {
+            let client = client.clone();
+            let key = key.clone();
+            call_on(HOSTS[holder], move || client.get(key, options()).wait())
+        };
         self.admin.put(key.clone(), Bytes::new(), CallOptions::default()).wait()?;
-        client.get(key.clone(), options()).wait()?;
+        get()?;
         self.admin.set_ttl(key.clone(), Some(TTL), CallOptions::default()).wait()?;
-        client.get(key.clone(), options()).wait()?;
+        get()?;
         thread::sleep(TTL + Duration::from_millis(1));
-        if client.get(key.clone(), options()).wait()?.is_some() {
+        if get()?.is_some() {
             self.history.fail("found it after its TTL", &key);
         }
         Ok(())

@@ -16,15 +16,16 @@ use futures::future::{BoxFuture, join_all};
 use kvcore_rpc::pacer::{InFlight, Pacer};
 use kvcore_types::expiry::Expiry;
 use kvcore_types::transaction::Part;
-use kvcore_types::{Kind, MemoryPermit, Mutation, Outcome, PartitionId, Result};
+use kvcore_types::{Freshness, Kind, MemoryPermit, Mutation, Outcome, PartitionId, Result};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 
 use super::put_queue::{Batch, BatchState, Fit, PendingPut};
 use super::waiter::{BatchTask, Responder, Waiter};
 use crate::operations::{AsyncClient, unexpected};
 use crate::retry::{WhenBlocked, deadline_after};
+use crate::routing::mode::RoutingMode;
 
 /// Larger puts are not batched: they justify their own request, and would delay others.
 const MAX_PUT_BYTES: usize = 4 * 1024;
@@ -52,8 +53,12 @@ impl AsyncClient {
         permit: MemoryPermit,
         timeout: Duration,
     ) -> Result<Outcome> {
-        let (sender, reply) = oneshot::channel();
         let deadline = deadline_after(timeout);
+        if let Some(_slot) = self.slot_for_lone_put(partition, ttl.is_some()) {
+            let put = PendingPut { key, value, ttl, deadline, responder: None, _permit: permit };
+            return self.put_unbatched(partition, &put, timeout).await;
+        }
+        let (sender, reply) = oneshot::channel();
         let responder = Some(Responder::Task(sender));
         let put = PendingPut { key, value, ttl, deadline, responder, _permit: permit };
         match self.enqueue_put(partition, put, MAX_WAIT.min(timeout / 4)) {
@@ -61,6 +66,22 @@ impl AsyncClient {
             Ok(_task) => reply.await.unwrap_or_else(|_| Err(unexpected())),
             Err(put) => self.put_unbatched(partition, &put, timeout).await,
         }
+    }
+
+    /// The send slot, if it is free and this process hosts the leader. The caller then sends its put itself, which saves waking
+    /// the thread of a batch.
+    pub(crate) fn slot_for_lone_put(
+        &self,
+        partition: PartitionId,
+        has_ttl: bool,
+    ) -> Option<OwnedSemaphorePermit> {
+        let RoutingMode::Routed(router) = &self.routing else { return None };
+        router.hosted(partition, Freshness::default())?;
+        let mut queues = self.batcher.queues.lock();
+        let queue = queues.entry((partition, has_ttl)).or_default();
+        // A batch that has yet to take the slot must not be overtaken.
+        let is_idle = queue.open.0.strong_count() == 0;
+        is_idle.then(|| queue.send_slot.clone().try_acquire_owned().ok())?
     }
 
     /// As `put_batched`, for a caller without a task. To be called inside the runtime.

@@ -3,6 +3,7 @@
 //! A read joins a batch before that is sent, so it is as fresh as a read sent alone. A batch is tried once. Each read
 //! that it leaves unanswered is then sent alone, with the usual routing and retries. So is the only read of a batch.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -57,6 +58,7 @@ impl AsyncClient {
             pages: matches!(request.target, Target::Page(_)),
             consistency: request.freshness.consistency.number(),
             nearest: request.freshness.nearest,
+            tentative: request.freshness.tentative,
         })
     }
 
@@ -161,11 +163,18 @@ impl AsyncClient {
                 Target::Page(scan) => batch.scans.push((**scan).clone()),
             }
         }
-        let execute = message::Execute::from(execute::Operation::ReadBatch(batch));
+        let mut execute = message::Execute::from(execute::Operation::ReadBatch(batch));
+        let freshness = reads.first().map(|read| read.request.freshness).unwrap_or_default();
+        // Lazily, because most clients have no witnesses.
+        let partitions = std::iter::once_with(|| {
+            BTreeSet::from_iter(reads.iter().map(|read| read.request.partition))
+        });
+        self.prepare_read(&mut execute, &peer, freshness, partitions.flatten());
         let timeout = earliest.saturating_duration_since(Instant::now()).min(ATTEMPT_TIMEOUT);
         let error = match peer.call(execute.into(), timeout).await {
             Ok(reply::Body::Executed(executed)) => {
                 router.on_reply(None, &executed);
+                self.learn_cache(&executed);
                 self.background.deletion_counts.learn(&executed.deletion_counts);
                 return deliver(reads, executed.result);
             }

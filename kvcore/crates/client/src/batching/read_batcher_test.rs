@@ -139,7 +139,7 @@ async fn concurrent_gets_are_batched_and_a_single_get_is_not() {
 #[tokio::test]
 async fn a_batch_has_one_consistency_level() {
     let setup = Setup::new(None).await;
-    let lease = Freshness { consistency: Consistency::Lease, nearest: false };
+    let lease = Freshness { consistency: Consistency::Lease, ..Freshness::default() };
     let gets = [("a", lease), ("b", Freshness::default()), ("c", lease)];
     let gets = gets.map(|(key, freshness)| setup.get(key, freshness, TIMEOUT));
     join_all(gets).await.into_iter().for_each(Result::unwrap);

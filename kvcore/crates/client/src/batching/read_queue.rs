@@ -51,6 +51,7 @@ pub(crate) struct Class {
     pub(super) pages: bool,
     pub(super) consistency: u32,
     pub(super) nearest: bool,
+    pub(super) tentative: bool,
 }
 
 #[derive(Default)]

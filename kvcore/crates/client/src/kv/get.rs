@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvcore_rpc::message::{self, execute, executed};
-use kvcore_types::{Consistency, Freshness, Result};
+use kvcore_types::{Freshness, Result};
 
 use super::found::{Found, found};
 use crate::batching::read_queue::{Class, ReadResult, Request, Target};
 use crate::batching::waiter::{BatchTask, Responder, Waiter};
-use crate::cache::Fill;
 use crate::operations::{AsyncClient, unexpected};
 
 impl AsyncClient {
@@ -31,18 +30,6 @@ impl AsyncClient {
             nearest: freshness.nearest,
         });
         match self.execute(partition, operation.into(), freshness, timeout).await?.result {
-            Some(executed::Result::Value(value)) => found(value),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// A lease read at the leader, whose result the cache may keep.
-    pub async fn get_and_cache(&self, fill: Fill, key: Bytes, timeout: Duration) -> Result<Found> {
-        self.limits.check_key(&key)?;
-        let consistency = Consistency::Lease.number();
-        let keys = [key.clone()];
-        let get = execute::Operation::Get(message::Get { key, consistency, nearest: false });
-        match self.fill(fill, get, &keys, timeout).await?.result {
             Some(executed::Result::Value(value)) => found(value),
             _ => Err(unexpected()),
         }

@@ -17,7 +17,6 @@ use tokio::time::Instant;
 
 use super::found::Found;
 use super::found::found;
-use crate::cache::Lookup;
 use crate::operations::{AsyncClient, Attempt, unexpected};
 use crate::retry::deadline_after;
 
@@ -127,27 +126,21 @@ impl AsyncClient {
         deadline: Instant,
         totals: &Totals,
     ) -> Vec<Result<Found>> {
-        let mut fill = match self.get_many_cached(&keys, freshness) {
-            Some(Lookup::Hit(found)) => {
-                totals.views.fetch_add(1, Ordering::Relaxed);
-                return found.into_iter().map(Ok).collect();
-            }
-            Some(Lookup::Miss(missed)) => self.begin_fill(missed, &keys),
-            None => None,
-        };
+        if let Some(found) = self.get_many_cached(&keys, freshness) {
+            totals.views.fetch_add(1, Ordering::Relaxed);
+            return found.into_iter().map(Ok).collect();
+        }
         let mut results = Vec::with_capacity(keys.len());
         while !keys.is_empty() {
             let operation = execute::Operation::GetMany(message::GetMany {
                 partition: partition.0.into(),
                 keys: keys.clone(),
                 consistency: freshness.consistency.number(),
-                nearest: freshness.nearest && fill.is_none(),
+                nearest: freshness.nearest,
             });
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let executed = match fill.take() {
-                Some(fill) => Box::pin(self.fill(fill, operation, &keys, remaining)).await,
-                None => self.execute(Some(partition), operation.into(), freshness, remaining).await,
-            };
+            let executed =
+                self.execute(Some(partition), operation.into(), freshness, remaining).await;
             let values = match executed.map(|executed| executed.result) {
                 Ok(Some(executed::Result::Values(message::Values { values })))
                     if (1..=keys.len()).contains(&values.len()) =>

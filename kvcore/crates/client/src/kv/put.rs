@@ -64,7 +64,7 @@ impl AsyncClient {
     /// inside the runtime.
     ///
     /// # Errors
-    /// The key and value, if the put cannot be batched or is rejected; fall back to [`put`](AsyncClient::put).
+    /// The key and value, if the put cannot or need not be batched, or is rejected; fall back to [`put`](AsyncClient::put).
     pub fn put_for(
         &self,
         waiter: impl FnOnce() -> Box<dyn Waiter>,
@@ -76,6 +76,9 @@ impl AsyncClient {
         let Some(partition) = partition.filter(|_| batcher::is_batchable(&key, &value)) else {
             return Err((key, value));
         };
+        if self.slot_for_lone_put(partition, false).is_some() {
+            return Err((key, value));
+        }
         let put = Change::Put { key: &key, value: &value };
         let Ok(permit) = self.in_flight.take(put.weight()) else { return Err((key, value)) };
         Ok(self.put_batched_for(waiter(), partition, (key, value), permit, timeout))

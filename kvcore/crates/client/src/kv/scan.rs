@@ -326,14 +326,22 @@ impl Part {
         };
         let started = Instant::now();
         // With more parts, the semaphore bounds the pages in flight.
-        if usize::from(self.parts) <= CONCURRENCY
-            && let Some(page) = fetch_batched(client, query, &scan)
-        {
+        let has_few_parts = usize::from(self.parts) <= CONCURRENCY;
+        if has_few_parts && let Some(page) = fetch_batched(client, query, &scan) {
             self.fetching = Some(PendingPage { page, task: None, started });
             return;
         }
         let permits = Arc::clone(permits);
-        let page = fetch(client.clone(), query, scan);
+        let mut page = fetch(client.clone(), query, scan).boxed();
+        // A replica in this process may have the page in memory, which needs no task.
+        if has_few_parts
+            && client.is_local(self.partition, query.freshness)
+            && let Some(fetched) = (&mut page).now_or_never()
+        {
+            let page = std::future::ready(fetched).boxed();
+            self.fetching = Some(PendingPage { page, task: None, started });
+            return;
+        }
         let page = tokio::spawn(async move {
             // The semaphore is never closed, so this cannot fail.
             let _permit = permits.acquire_owned().await;

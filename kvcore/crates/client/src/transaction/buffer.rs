@@ -25,6 +25,8 @@ pub(super) struct Buffer {
     pub(super) reads: BTreeMap<Bytes, Read>,
     /// Scanned ranges, disjoint. Each key that was present in them is in `reads`.
     pub(super) ranges: Vec<Range>,
+    /// Whether a key was read from a replica that did not prove to be up to date.
+    pub(super) has_tentative_reads: bool,
     /// `None` deletes.
     writes: BTreeMap<Bytes, Option<Bytes>>,
     /// The amounts to add to keys whose value the attempt has not seen.
@@ -50,6 +52,11 @@ impl Buffer {
     /// The value that the attempt sees, if that is known without a read.
     pub(super) fn lookup(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.writes.get(key).cloned().or_else(|| self.already_read(key))
+    }
+
+    /// The number of its reads and writes.
+    pub(super) fn keys(&self) -> usize {
+        self.reads.len() + self.writes.len() + self.adds.len()
     }
 
     fn already_read(&self, key: &[u8]) -> Option<Option<Bytes>> {

@@ -33,13 +33,14 @@ use bytes::Bytes;
 use futures::TryFutureExt;
 use kvcore_types::expiry::{Expiry, Fence, check_expiry};
 use kvcore_types::transaction::Part;
-use kvcore_types::{Error, Freshness, Kind, Result, limits};
+use kvcore_types::{Consistency, Error, Freshness, Kind, Result, limits};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
 use self::commit::{Ticket, fenced, nothing_applied};
 use self::rerun::Source;
+use super::kv::found::Found;
 use super::kv::multi_key::Grouping;
 use super::kv::scan::{Query, Scan, key_after};
 use super::operations::AsyncClient;
@@ -161,31 +162,39 @@ impl Transaction {
             Ok(keys.iter().filter(|key| buffer.lookup(key).is_none()).cloned().collect())
         })?;
         let unknown = Vec::from_iter(unknown);
-        let reads = self.read(&unknown).await?;
+        let found = self.read(&unknown, self.freshness()).await?;
         self.with(|buffer| {
-            buffer.record(unknown.into_iter().zip(reads).collect())?;
+            buffer.has_tentative_reads |=
+                found.iter().any(|found| found.consistency != Consistency::Linearizable);
+            buffer.record(
+                unknown.into_iter().zip(found.into_iter().map(|found| found.value)).collect(),
+            )?;
             Ok(keys.iter().map(|key| buffer.lookup(key).flatten()).collect())
         })
     }
 
-    async fn read(&self, keys: &[Bytes]) -> Result<Vec<Read>> {
+    /// The first attempt reads tentatively, because its end validates the reads. An outdated read then costs one conflict.
+    fn freshness(&self) -> Freshness {
+        Freshness { tentative: self.conflicts == 0, ..Freshness::default() }
+    }
+
+    async fn read(&self, keys: &[Bytes], freshness: Freshness) -> Result<Vec<Found>> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
         let (client, timeout) = self.reader()?;
-        let linearizable = Freshness::default();
+        if let Some(found) = client.get_many_cached(keys, freshness) {
+            return Ok(found);
+        }
         let found = match keys {
-            [key] => vec![client.get(key.clone(), linearizable, timeout).await],
+            [key] => vec![client.get(key.clone(), freshness, timeout).await],
             _ => {
                 let found =
-                    client.get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, timeout).await;
+                    client.get_many_by(Grouping::Leaf, keys.to_vec(), freshness, timeout).await;
                 found.map_err(|error| self.read_failed(error))?
             }
         };
-        found
-            .into_iter()
-            .map(|found| Ok(found.map_err(|error| self.read_failed(error))?.value))
-            .collect()
+        found.into_iter().map(|found| found.map_err(|error| self.read_failed(error))).collect()
     }
 
     /// The pairs of a range. Only the part of the range that the result depends on is checked at commit.
@@ -236,7 +245,8 @@ impl Transaction {
         let (start, end) = range.clone();
         let limit = Some(wanted.min(limits::READ_KEYS + 1) as u64);
         let (client, timeout) = self.reader()?;
-        let query = Query { start, end, reverse, limit, timeout, ..Query::default() };
+        let freshness = self.freshness();
+        let query = Query { start, end, reverse, limit, freshness, timeout, ..Query::default() };
         let mut scan = Scan::new(client.clone(), query);
         let mut pairs = Vec::new();
         let mut bytes = 0;
@@ -324,6 +334,11 @@ impl Transaction {
         if let Some(state) = self.state.lock().as_mut() {
             state.refused.get_or_insert(error);
         }
+    }
+
+    /// Whether its commit takes little time to prepare.
+    pub fn is_small(&self) -> bool {
+        self.with(|buffer| Ok(buffer.keys() <= limits::READ_BATCH)).unwrap_or(true)
     }
 
     /// Ends the attempt without a request.

@@ -4,7 +4,7 @@ use futures::{StreamExt, stream};
 use kvcore_rpc::convert;
 use kvcore_rpc::message::executed;
 use kvcore_types::transaction::{Check, Part};
-use kvcore_types::{Error, Freshness, PartitionId, Result, limits};
+use kvcore_types::{Bug, Error, Freshness, PartitionId, Result, injected, limits};
 
 use super::buffer::Buffer;
 use super::commit::{nothing_applied, with_check_context};
@@ -15,21 +15,23 @@ pub(super) const REREAD_BYTES: usize = 1024 * 1024;
 
 impl Transaction {
     pub(super) async fn validate(&self, buffer: &Buffer, part: &Part) -> Result<()> {
-        if buffer.ranges.is_empty() && buffer.reads.len() <= 1 {
+        let is_single = buffer.ranges.is_empty() && buffer.reads.len() <= 1;
+        if is_single && (!buffer.has_tentative_reads || injected(Bug::UnvalidatedRead)) {
             return Ok(());
         }
         // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
         let present = buffer.ranges.is_empty() && buffer.reads.values().all(Option::is_some);
-        if !present || buffer.read_bytes > REREAD_BYTES {
+        if !present && !is_single || buffer.read_bytes > REREAD_BYTES {
             let checks = Part { checks: part.checks.clone(), ..Part::default() };
             return match self.validate_at_leaders(&checks).await.map_err(nothing_applied)? {
                 true => Ok(()),
                 false => self.commit(checks).await,
             };
         }
-        let again = self.read(&Vec::from_iter(buffer.reads.keys().cloned())).await?;
+        let again =
+            self.read(&Vec::from_iter(buffer.reads.keys().cloned()), Freshness::default()).await?;
         for ((index, check), read) in part.checks.iter().zip(again) {
-            let current = read.map_or(0, |(_, revision)| revision);
+            let current = read.value.map_or(0, |(_, revision)| revision);
             if !matches!(check, Check::Revision { revision, .. } if *revision == current) {
                 return Err(with_check_context(Error::check_failed(*index, Some(current)), check));
             }

@@ -37,6 +37,7 @@ pub(super) use self::drain_state::{DrainState, Pace, Phase};
 pub(super) use self::halt::Halt;
 pub(super) use self::process_state::ProcessState;
 pub(super) use self::round_trips::NEAR;
+use super::cache_holders::Holders;
 use super::compaction::Compaction;
 use super::host::Host;
 use super::open_snapshots::OpenSnapshots;
@@ -74,6 +75,7 @@ pub(super) struct KvService {
     pub(super) host: Arc<Host>,
     pub(super) disk: Arc<Disk>,
     pub(super) outbox: Outbox,
+    pub(super) cache_holders: Holders,
     /// Leases that leaders here have ended because they were not renewed.
     pub(super) leases_expired: AtomicU64,
     pub(super) env: Environment,

@@ -108,6 +108,7 @@ impl Joiner<'_> {
                 host: host.clone(),
                 disk: disk.clone(),
                 outbox: Default::default(),
+                cache_holders: Default::default(),
                 leases_expired: Default::default(),
                 env: self.env.clone(),
             },

@@ -33,6 +33,7 @@ const GRACE: Duration = Duration::from_secs(3);
 const SHARE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often readiness is checked during start-up, and afterwards.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const FIRST_POLL: Duration = Duration::from_micros(100);
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// Keeps the node's health service up to date.
@@ -242,6 +243,7 @@ pub(crate) async fn started(
     deadline: Instant,
 ) -> Result<()> {
     let Core { cluster, host, disk, departed, options, .. } = core;
+    let began = Instant::now();
     let grace = Instant::now() + GRACE;
     loop {
         let state = cluster.state();
@@ -288,6 +290,7 @@ pub(crate) async fn started(
                 .with("cluster", cluster.id)
                 .with("start_timeout_ms", options.start_timeout.as_millis()));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // A sole voter leads within milliseconds.
+        tokio::time::sleep((began.elapsed() / 8).clamp(FIRST_POLL, POLL_INTERVAL)).await;
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use kvcore_rpc::{Caller, Origin, Peer};
 use kvcore_runtime::spawn_blocking;
 use kvcore_types::{ClusterId, NodeId, Owner, Result};
@@ -16,6 +16,7 @@ use super::{archive, incarnation};
 use crate::context::{Core, Departure};
 use crate::rebalance::leadership;
 use crate::replicas::log_compaction;
+use crate::service::cache;
 use crate::service::coordination::sweeper;
 use crate::service::dispatch::Handlers;
 use crate::storage::directory::Directory;
@@ -115,7 +116,7 @@ impl Node {
         handlers.0.set_ready(false, false);
         core.service.outbox.drain().await;
         tasks.shutdown().await;
-        core.host.release_read_leases().await;
+        join(core.host.release_read_leases(), cache::release_all(&core.service)).await;
         sweeper::before_stop(&core.host, &core.disk).await;
         leadership::transfer_all(&core.cluster, &core.host).await;
         // Only after the transfers, during which this node must still answer Raft messages.

@@ -29,6 +29,7 @@ use super::waiting::Waiting;
 use super::{other_services, peers, readiness, settings, tasks};
 use crate::context::{Core, Departure};
 use crate::service::coordination::sweeper;
+use crate::shared_cache;
 use crate::storage::Storage;
 use crate::storage::directory::{self, Directory, PEERS};
 use crate::storage::identity::{ClusterMembership, Identity};
@@ -184,6 +185,7 @@ impl Startup {
         let directory = config.data_dir.as_deref().map(Directory::lock).transpose()?.map(Arc::new);
         let identity = match &directory {
             Some(directory) => {
+                shared_cache::wait_for_earlier(directory.path()).await;
                 blocking_in_place(|| directory.discard_if_obsolete(&env))?;
                 directory.check_restored().and_then(|()| Identity::load(directory.path()))?
             }

@@ -19,8 +19,8 @@ use crate::rebalance::{catch_up, executor, scheduler};
 use crate::replicas::{log_compaction, quiescence, reclaim, reconciler, scrub, splitter, usage};
 use crate::service::coordination::sweeper;
 use crate::service::dispatch::Handlers;
-use crate::service::key_groups;
 use crate::service::transactions::resolver;
+use crate::service::{cache, key_groups};
 use crate::storage::space::SpaceMonitor;
 
 pub(super) fn spawn_all(
@@ -83,6 +83,9 @@ pub(super) fn spawn_all(
     }
     if core.options.tls.is_enabled() {
         spawn!("credentials", credentials::run, [cluster, host]);
+    }
+    if core.options.local_reads {
+        spawn!("cache", cache::run, [service]);
     }
     if core.options.has_peers {
         spawn!("peers", peers::warn_of_risks, [options], handlers);

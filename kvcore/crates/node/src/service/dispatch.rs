@@ -18,7 +18,7 @@ use kvcore_state::metadata::Change;
 use kvcore_types::access::Principal;
 use kvcore_types::level;
 use kvcore_types::log_limit::LogLimit;
-use kvcore_types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result};
+use kvcore_types::{Budget, ClusterId, Error, Kind, NodeId, Owner, Result};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ use super::ping::pong;
 use super::raft_messages::{confirm, replicate};
 use super::read_reservations::ReadReservations;
 use super::routes::routes;
-use super::{backup, forwarding, key_groups, kv, operator, snapshots};
+use super::{backup, cache, forwarding, key_groups, kv, operator, snapshots};
 use crate::admin;
 use crate::admin::{access, checks, upgrade};
 use crate::context::{Core, Departure};
@@ -194,8 +194,9 @@ impl Handlers {
         }
         let gate = ArchiveGate::of(&core, &request, timeout);
         Ok(match request {
-            request::Body::Execute(execute) => {
+            request::Body::Execute(mut execute) => {
                 let permit = self.in_flight.take_for(Owner(execute.owner), weight(&execute))?;
+                let cache = cache::admit_reader(&core, &caller.origin, &mut execute);
                 // Timed in place, which saves an allocation on the hot path.
                 let timer = timer.take();
                 let poller = (priority == Priority::Poll).then(|| caller.clone());
@@ -217,7 +218,7 @@ impl Handlers {
                     if let Some(timer) = timer {
                         timer.finish(executed.as_ref().err().map(Error::kind));
                     }
-                    executed.map(reply::Body::Executed)
+                    executed.map(|executed| message::Executed { cache, ..executed }.into())
                 }))
             }
             request => {
@@ -265,6 +266,9 @@ impl Handler for Handlers {
             // The caller's own value is ignored, or it could use another owner's share of the limits.
             execute.owner = origin.owner.0;
             execute.in_process = origin.connection.is_none();
+            if !origin.principal.may_be_node() {
+                execute.witnesses.clear();
+            }
             if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
                 self.reservations.restrict(&core.cluster, origin, reserve);
             }
@@ -328,8 +332,8 @@ impl Handler for Handlers {
         self.core.read().as_ref().map(|core| core.cluster.pool.time().clone())
     }
 
-    fn has_replica(&self, partition: PartitionId) -> bool {
-        self.core.read().as_ref().is_some_and(|core| core.host.has_replica(partition))
+    fn cache(&self) -> Option<kvcore_cache::Reader> {
+        Some(self.core.read().as_ref()?.host.cache.as_ref()?.reader())
     }
 
     fn count_rejection(&self) {

@@ -226,7 +226,11 @@ async fn send_pages<T>(
 
 fn freshness(consistency: i32, nearest: bool) -> Result<Freshness> {
     let consistency_number = u32::try_from(consistency).unwrap_or(u32::MAX);
-    Ok(Freshness { consistency: Consistency::from_number(consistency_number)?, nearest })
+    Ok(Freshness {
+        consistency: Consistency::from_number(consistency_number)?,
+        nearest,
+        tentative: false,
+    })
 }
 
 fn consistency_number(consistency: Consistency) -> i32 {

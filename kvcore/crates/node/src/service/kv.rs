@@ -20,9 +20,10 @@ use kvcore_types::{
 };
 use tokio::time::Instant;
 
+use super::cache::{self, Lookup};
 use super::forwarding::{closed_to_unavailable, select_target};
 use super::key_groups::retries;
-use super::reads::read;
+use super::reads::{self, read};
 use super::replica_checks::{RECORD_OVERHEAD, checked_partition, keys, serves};
 use super::transactions::requests::transact;
 use super::{coordination, fan_out, local_reads, read_batch, restore};
@@ -93,9 +94,8 @@ pub(crate) async fn run(
     permit: MemoryPermit,
     timeout: Duration,
 ) -> Result<message::Executed> {
-    if let Some(execute::Operation::ReadBatch(batch)) = execute.operation {
-        let KvService { cluster, host, options, .. } = service;
-        return Box::pin(read_batch::run(cluster, host, options, batch, permit)).await;
+    if let Some(execute::Operation::ReadBatch(batch)) = &execute.operation {
+        return Box::pin(read_batch::run(service, &execute, batch, permit)).await;
     }
     let layout = service.cluster.state().layout()?.clone();
     let route = describe_execute(&execute).route;
@@ -161,7 +161,8 @@ pub(super) async fn run_at_leaf(
     let started = Instant::now();
     let freshness = match describe_execute(&execute).retry {
         Retry::Reread(number, nearest) => {
-            Some(Freshness { consistency: Consistency::from_number(number)?, nearest })
+            let consistency = Consistency::from_number(number)?;
+            Some(Freshness { consistency, nearest, tentative: execute.tentative })
         }
         Retry::Safe | Retry::Ambiguous => None,
     };
@@ -173,7 +174,10 @@ pub(super) async fn run_at_leaf(
     // Only the leader can register keys for a cache.
     let local = eligible
         && execute.cache_lease == 0
-        && replica.as_ref().is_some_and(|replica| local_reads::can_serve(replica));
+        && replica.as_ref().is_some_and(|replica| local_reads::can_serve(replica))
+        || replica
+            .as_ref()
+            .is_some_and(|replica| local_reads::serves_tentatively(replica, &execute));
     if let Some(replica) = replica.as_ref().filter(|replica| local || serves(replica, any_replica))
     {
         if !any_replica && !local && !execute.operation.as_ref().is_some_and(renews_cache_lease) {
@@ -207,9 +211,26 @@ pub(super) async fn run_at_leaf(
             done => return done,
         }
     }
+    let lookup = eligible && replica.is_none();
+    let fill = match lookup.then(|| cache::look_up(service, partition, &execute)).flatten() {
+        Some(Lookup::Hit(result)) => {
+            service.host.local_reads.count(true, execute.in_process);
+            return Ok(service.cluster.executed(Some(result)));
+        }
+        Some(Lookup::Miss(fill, keys)) => Some((fill, keys)),
+        None => None,
+    };
     if eligible {
         service.host.local_reads.count(false, false);
     }
+    if let Some((fill, _)) = &fill {
+        reads::register_for_cache(&mut execute, fill.lease);
+    } else if let Some(follower) =
+        replica.as_ref().filter(|_| freshness == Some(Freshness::default()))
+    {
+        reads::add_witness(&mut execute, follower);
+    }
+    let any_replica = any_replica && fill.is_none();
     if execute.hops >= MAX_HOPS {
         return Err(Error::no_leader("this node does not know the partition's leader")
             .with("partition", partition));
@@ -221,7 +242,7 @@ pub(super) async fn run_at_leaf(
             .because(error),
         None => error,
     })?;
-    let forwarded = message::Execute { hops: execute.hops + 1, ..execute };
+    let forwarded = message::Execute { hops: execute.hops + 1, cache: None, ..execute };
     let left = timeout.saturating_sub(started.elapsed());
     let _waiting = Wait::Forward.begin();
     let response =
@@ -233,6 +254,14 @@ pub(super) async fn run_at_leaf(
         reply::Body::Executed(mut executed) => {
             if executed.leader == 0 && !any_replica {
                 executed.leader = target.0;
+            }
+            if let Some((fill, keys)) = fill {
+                let cache_us = std::mem::take(&mut executed.cache_us);
+                fill.store(
+                    &keys,
+                    executed.result.as_ref().map_or(&[], |it| it.values()),
+                    &cache_us,
+                );
             }
             Ok(executed)
         }

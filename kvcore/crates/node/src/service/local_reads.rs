@@ -25,6 +25,11 @@ pub(super) fn can_serve(replica: &Replica) -> bool {
     replica.group().leads() || replica.local_reads.request()
 }
 
+/// Whether a follower serves a tentative read. It asks for no lease for that, because the transaction's write would wait for it.
+pub(super) fn serves_tentatively(replica: &Replica, execute: &message::Execute) -> bool {
+    execute.tentative && is_eligible(execute) && replica.local_reads.has_lease()
+}
+
 /// Whether this node's replica served the read without a ReadIndex round.
 pub(super) fn was_local(answer: &message::Executed) -> bool {
     let consistency = match &answer.result {

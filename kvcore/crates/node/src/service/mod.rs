@@ -6,7 +6,7 @@
 //! - `join` admits nodes to the cluster.
 //! - `kv` routes key-value requests, with `forwarding` to select a node and `replica_checks` for shared checks.
 //! - `reads` serves single reads from a local replica, and `read_batch` batches of them.
-//! - `local_reads` decides which lease reads this node serves itself.
+//! - `local_reads` decides which lease reads this node serves itself, and `cache` serves those of partitions without a replica here.
 //! - `transactions` runs two-phase commit, and `read_reservations` limits how long a reader blocks writers.
 //! - `coordination` serves TTLs, leases, locks, queues and watches.
 //! - `backup` serves backups, and `restore` restores into a running cluster.
@@ -20,6 +20,7 @@ mod archive_gate;
 mod audit;
 mod authorization;
 pub(super) mod backup;
+pub(super) mod cache;
 pub(super) mod coordination;
 pub(super) mod dispatch;
 mod fan_out;

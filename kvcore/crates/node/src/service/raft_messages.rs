@@ -124,7 +124,8 @@ mod tests {
         let second = start_node(1, &[first.address()]).await;
         let confirmed = async {
             for cluster in [&first.core.cluster, &second.core.cluster].into_iter().cycle() {
-                if cluster.metadata.group().confirm(&cluster.confirmer).await.unwrap_or(false) {
+                if cluster.metadata.group().confirm(&cluster.confirmer, None).await.unwrap_or(false)
+                {
                     return;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;

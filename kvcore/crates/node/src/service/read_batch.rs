@@ -15,7 +15,7 @@ use itertools::Itertools;
 use kvcore_rpc::convert;
 use kvcore_rpc::message::read_result::Result as Answer;
 use kvcore_rpc::message::{self, executed};
-use kvcore_state::partition::{Readers, Replica};
+use kvcore_state::partition::{Readers, Replica, Wanted};
 use kvcore_types::config::NodeConfig;
 use kvcore_types::{
     Consistency, Error, Freshness, Kind, MemoryPermit, PartitionId, Result, limits,
@@ -23,9 +23,9 @@ use kvcore_types::{
 use tokio::time::Instant;
 
 use super::local_reads;
-use super::reads::{deletion_count, page, span, value};
+use super::reads::{before_cached_read, deletion_count, may_cache, page, span, value, wanted};
 use super::replica_checks::{check_absent, checked_partition, handle_read_error, serves};
-use crate::context::ClusterView;
+use crate::context::{ClusterView, KvService};
 use crate::host::Host;
 
 /// Memory limit for a batch and its results.
@@ -51,16 +51,17 @@ enum Lookup {
 /// Returns `None` if the read turns out to be deferred.
 type DiskRead = Box<dyn FnOnce() -> Result<Option<Answer>> + Send>;
 
+/// Serves the batch of a request.
 pub(super) async fn run(
-    cluster: &ClusterView,
-    host: &Host,
-    options: &NodeConfig,
-    batch: message::ReadBatch,
+    service: &KvService,
+    execute: &message::Execute,
+    batch: &message::ReadBatch,
     permit: MemoryPermit,
 ) -> Result<message::Executed> {
+    let KvService { cluster, host, options, .. } = service;
     let consistency = Consistency::from_number(batch.consistency)?;
-    let partitions = partitions(cluster, options, &batch)?;
-    let freshness = Freshness { consistency, nearest: batch.nearest };
+    let partitions = partitions(cluster, options, batch)?;
+    let freshness = Freshness { consistency, nearest: batch.nearest, tentative: execute.tentative };
     let local = local_reads::applies(options, consistency);
     let can_serve = |replica: &Replica| {
         local && local_reads::can_serve(replica) || serves(replica, freshness.anywhere())
@@ -68,7 +69,12 @@ pub(super) async fn run(
     // Only a follower's lease depends on the keys.
     let keys = batch.keys.iter().filter(|_| local && batch.scans.is_empty());
     let keys = Vec::from_iter(keys.map(|key| &key[..]));
-    let ready = ready(host, &partitions, (consistency, &keys), &can_serve).await;
+    let wanted =
+        |replica: &Replica| can_serve(replica).then(|| wanted(execute, replica, consistency));
+    let ready = ready(host, &partitions, &keys, &wanted).await;
+    let to_cache = BTreeMap::from_iter(ready.iter().filter_map(|(partition, (replica, _))| {
+        Some((partition, (replica, before_cached_read(execute, replica, consistency)?)))
+    }));
     let permit = Arc::new(permit);
     let needs_leader = !freshness.anywhere() && !local;
     let mut results = Vec::from_iter(partitions.iter().map(|_| message::ReadResult::default()));
@@ -126,6 +132,15 @@ pub(super) async fn run(
             read.result = None;
         }
     }
+    if !to_cache.is_empty() && may_cache(service) {
+        for ((key, partition), read) in batch.keys.iter().zip(&partitions).zip(&results) {
+            if let Some(Answer::Value(found)) = &read.result
+                && let Some((replica, before)) = to_cache.get(partition)
+            {
+                replica.store_in_cache(*before, key, found);
+            }
+        }
+    }
     if local {
         // The others are counted when they are sent again.
         let answered = partitions.iter().zip(&results).filter(|(_, read)| read.result.is_some());
@@ -165,19 +180,19 @@ fn partitions(
     keys.chain(scans).collect()
 }
 
-/// Confirms the replicas' freshness concurrently, and omits those that fail or are slow.
+/// Confirms the replicas' freshness concurrently, and omits those that are not `wanted`, fail or are slow.
 async fn ready(
     host: &Host,
     partitions: &[PartitionId],
-    (consistency, keys): (Consistency, &[&[u8]]),
-    can_serve: &impl Fn(&Replica) -> bool,
+    keys: &[&[u8]],
+    wanted: &impl Fn(&Replica) -> Option<Wanted>,
 ) -> Ready {
     // `collect` would sort all of them first.
     let mut distinct = BTreeSet::<PartitionId>::new();
     distinct.extend(partitions.iter().dedup());
     let confirm = |partition| async move {
-        let replica = host.replica(partition).filter(|replica| can_serve(replica))?;
-        let achieved = replica.ensure_fresh_for(consistency, keys).await.ok()?;
+        let replica = host.replica(partition)?;
+        let achieved = replica.ensure_fresh_for(wanted(&replica)?, keys).await.ok()?;
         Some((partition, (replica, achieved)))
     };
     without_slow(distinct.into_iter().map(confirm).collect()).await.into_iter().collect()

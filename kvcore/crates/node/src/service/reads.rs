@@ -3,18 +3,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvcore_client::key_after;
+use kvcore_raft::Witness;
 use kvcore_rpc::convert;
 use kvcore_rpc::message::coordinate::Step;
 use kvcore_rpc::message::{self, execute, executed};
-use kvcore_state::partition::{Pair, Replica, Span, Value};
-use kvcore_types::{Consistency, Error, Freshness, MemoryPermit, Result, limits};
+use kvcore_state::metadata::is_stopping;
+use kvcore_state::partition::{BeforeRead, Pair, ReadView, Replica, Shortcut, Span, Value, Wanted};
+use kvcore_storage::engine::Count;
+use kvcore_types::{Consistency, Error, Freshness, MemoryPermit, ReplicaId, Result, level, limits};
 
 use super::coordination;
 use super::replica_checks::{check_absent, handle_read_error};
-use crate::context::KvService;
+use crate::context::{ArchiveState, KvService};
 
 /// Maximum total size of the values in a multi-key response. The first value may exceed it.
 pub(super) const VALUES_BYTES: usize = 4 * 1024 * 1024;
+
+/// Counting this many keys takes about as long as reading the first page of a scan.
+const INLINE_COUNT: usize = 2048;
 
 /// Reads from a replica, if it can provide the requested freshness.
 pub(super) async fn read(
@@ -25,29 +32,96 @@ pub(super) async fn read(
     permit: &MemoryPermit,
 ) -> Result<message::Executed> {
     let read_error = |error| handle_read_error(&service.cluster, &service.host, replica, error);
-    let to_cache = match &execute.operation {
-        _ if execute.cache_lease == 0 => None,
-        Some(execute::Operation::Get(get)) => Some(std::slice::from_ref(&get.key)),
-        Some(execute::Operation::GetMany(many)) => Some(&many.keys[..]),
-        _ => None,
-    };
+    let to_cache = keys_of(execute).filter(|_| execute.cache_lease != 0);
     // Registered before the read, so that no write can come between the two without invalidating the value.
     let to_cache = to_cache.map(|keys| (keys, replica.register_cached(execute.cache_lease, keys)));
-    let result =
-        find(service, replica, execute, freshness.consistency, permit).await.map_err(read_error)?;
+    let before = before_cached_read(execute, replica, freshness.consistency);
+    let wanted = wanted(execute, replica, freshness.consistency);
+    let result = find(service, replica, execute, wanted, permit).await.map_err(read_error)?;
     let mut cache_us = Vec::new();
     if let Some((keys, registered)) = to_cache {
         let times = Box::pin(replica.cache_times(keys, result.values(), &registered));
         cache_us = times.await.map_err(read_error)?;
     }
     replica.check_restored()?;
-    let shows_absence = matches!(result, executed::Result::Page(_))
-        || result.values().iter().any(|value| !value.found);
+    if let Some(before) = before.filter(|_| may_cache(service)) {
+        for (key, found) in keys_of(execute).into_iter().flatten().zip(result.values()) {
+            replica.store_in_cache(before, key, found);
+        }
+    }
+    // A caller that finds absent keys in a cache learns the count only from its validations.
+    let shows_absence =
+        matches!(result, executed::Result::Page(_) | executed::Result::Validated(_))
+            || result.values().iter().any(|value| !value.found);
     let mut executed = message::Executed { cache_us, ..service.cluster.executed(Some(result)) };
     if shows_absence && !freshness.anywhere() {
         executed.deletion_counts.push(deletion_count(replica));
     }
     Ok(executed)
+}
+
+/// The keys of a get or a `get_many`.
+pub(super) fn keys_of(execute: &message::Execute) -> Option<&[Bytes]> {
+    match &execute.operation {
+        Some(execute::Operation::Get(get)) => Some(std::slice::from_ref(&get.key)),
+        Some(execute::Operation::GetMany(many)) => Some(&many.keys),
+        _ => None,
+    }
+}
+
+/// What a request asks of a replica.
+pub(super) fn wanted(
+    execute: &message::Execute,
+    replica: &Replica,
+    consistency: Consistency,
+) -> Wanted {
+    let partition = u32::from(replica.partition().0);
+    let witness = execute.witnesses.iter().find(|witness| witness.partition == partition);
+    let witness = witness.map(|sent| Witness { replica: ReplicaId(sent.replica), term: sent.term });
+    let tentative = execute.tentative.then_some(Shortcut::Tentative);
+    Wanted { consistency, shortcut: tentative.or(witness.map(Shortcut::Witness)) }
+}
+
+/// Adds the witness of a follower to a read that it forwards.
+pub(super) fn add_witness(execute: &mut message::Execute, follower: &Replica) {
+    if let Some(Witness { replica, term }) = follower.group().witness() {
+        let partition = follower.partition().0.into();
+        execute.witnesses = vec![message::Witness { partition, replica: replica.0, term }];
+    }
+}
+
+/// Makes a read ask the leader to register its keys for a cache.
+pub(super) fn register_for_cache(execute: &mut message::Execute, lease: u64) {
+    execute.cache_lease = lease;
+    if let Some(
+        execute::Operation::Get(message::Get { nearest, .. })
+        | execute::Operation::GetMany(message::GetMany { nearest, .. }),
+    ) = &mut execute.operation
+    {
+        *nearest = false;
+    }
+}
+
+/// `None` unless the result is to be stored in this node's cache.
+pub(super) fn before_cached_read(
+    execute: &message::Execute,
+    replica: &Replica,
+    consistency: Consistency,
+) -> Option<BeforeRead> {
+    let is_small = match &execute.operation {
+        Some(execute::Operation::ReadBatch(batch)) => !batch.keys.is_empty(),
+        _ => keys_of(execute).is_some_and(|keys| keys.len() <= limits::READ_BATCH),
+    };
+    (execute.cache.is_some() && is_small).then(|| replica.before_cached_read(consistency))?
+}
+
+/// Whether a result that has been read may be stored. While the archive's last record may be final, each reply has to pass its
+/// gate. The entry of a stop has emptied the cache by then, but below that level there is none.
+pub(super) fn may_cache(service: &KvService) -> bool {
+    let archive = service.cluster.process.archive.as_ref();
+    !is_stopping(service.host.signal.number())
+        && !archive.is_some_and(ArchiveState::may_be_final)
+        && service.cluster.state().level >= level::STOPS
 }
 
 /// The counter with which a transaction validates that keys are still absent.
@@ -62,7 +136,7 @@ async fn find(
     service: &KvService,
     replica: &Arc<Replica>,
     execute: &message::Execute,
-    wanted: Consistency,
+    wanted: Wanted,
     permit: &MemoryPermit,
 ) -> Result<executed::Result> {
     match &execute.operation {
@@ -72,12 +146,10 @@ async fn find(
             Ok(executed::Result::Value(value(found, achieved)))
         }
         Some(execute::Operation::GetMany(many)) => {
-            if wanted == Consistency::Lease
-                && service.options.local_reads
-                && let Some(values) = Box::pin(cached_values(replica, &many.keys)).await?
-            {
-                return Ok(executed::Result::Values(message::Values { values }));
-            }
+            let wanted = match Box::pin(cached_values(replica, &many.keys, wanted)).await? {
+                Ok(values) => return Ok(executed::Result::Values(message::Values { values })),
+                Err(still_wanted) => still_wanted,
+            };
             let (view, achieved) = replica.read_view(&many.keys, wanted).await?;
             check_absent(replica, &many.keys, achieved)?;
             // The keys are slices of the request packet and share its lifetime.
@@ -90,6 +162,10 @@ async fn find(
             let span = span(scan);
             let requested_bytes = span.bytes;
             let (view, achieved) = replica.read_view_for_page(&span, wanted).await?;
+            if scan.count_only && !scan.reverse {
+                let count = Box::pin(count(service, view, span)).await?;
+                return Ok(executed::Result::Page(count_page(count, achieved)));
+            }
             let found = match view.page_cached(&span)? {
                 Some(found) => found,
                 None => service.host.reads.scans.read(move || view.page(&span)).await?,
@@ -101,7 +177,15 @@ async fn find(
         }
         Some(execute::Operation::Coordinate(message::Coordinate {
             step: Some(Step::ReadTtls(read)),
-        })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
+        })) => {
+            Box::pin(coordination::read_ttls(
+                service,
+                replica,
+                read.keys.clone(),
+                wanted.consistency,
+            ))
+            .await
+        }
         Some(execute::Operation::Validate(message::Validate { commit, since, .. })) => {
             let part = convert::part_of(convert::required(commit.as_ref(), "commit")?)?;
             let validation = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
@@ -109,6 +193,31 @@ async fn find(
         }
         _ => Err(Error::internal("the operation is not a read")),
     }
+}
+
+/// Counts the first keys on this thread if they are in memory, and the rest of the page on another.
+async fn count(service: &KvService, view: ReadView, mut span: Span) -> Result<Count> {
+    let mut counted = 0;
+    // A caller on this thread counts in all partitions.
+    let share = INLINE_COUNT / service.cluster.state().table.partitions.len().max(1);
+    match view.count_cached(&span, share.max(1))? {
+        Some(Count { keys, last: Some(last) }) if keys < span.pairs => {
+            counted = keys;
+            span.start = key_after(&last);
+            span.pairs -= keys;
+        }
+        Some(whole) => return Ok(whole),
+        None => {}
+    }
+    let rest = service.host.reads.scans.read(move || view.count(&span)).await?;
+    Ok(Count { keys: counted + rest.keys, ..rest })
+}
+
+/// The page for a count. It has a pair only if more may follow.
+fn count_page(Count { keys, last }: Count, achieved: Consistency) -> message::Page {
+    let pairs = Vec::from_iter(last.map(|key| message::Pair { key, ..Default::default() }));
+    let skipped = (keys - pairs.len()) as u32;
+    message::Page { more: !pairs.is_empty(), pairs, consistency: Some(achieved.number()), skipped }
 }
 
 /// The span that a scan requests, clamped to the page limits.
@@ -172,13 +281,18 @@ pub(super) fn values(
     Ok(values)
 }
 
-/// A lease read of a few keys at one instant, without a view or another thread. `None` if any of them would have to wait.
-async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<message::Value>>> {
+/// Reads a few keys at one instant, without a view or another thread. If any of them would have to wait, it returns what
+/// remains to be asked of the replica.
+pub(super) async fn cached_values(
+    replica: &Replica,
+    keys: &[Bytes],
+    wanted: Wanted,
+) -> Result<Result<Vec<message::Value>, Wanted>> {
     if keys.len() > limits::READ_BATCH {
-        return Ok(None);
+        return Ok(Err(wanted));
     }
     let names = Vec::from_iter(keys.iter().map(|key| &key[..]));
-    let achieved = replica.ensure_fresh_for(Consistency::Lease, &names).await?;
+    let achieved = replica.ensure_fresh_for(wanted, &names).await?;
     let mut bytes = 0;
     let cached = |key: &Bytes| {
         if replica.is_key_locked(key, achieved)
@@ -191,5 +305,6 @@ async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<m
         Ok(found.filter(|_| bytes <= limits::PAGE_BYTES))
     };
     let values = replica.group().unless_changed(|| keys.iter().map(cached).collect())?;
-    check_absent(replica, keys, achieved).map(|()| values)
+    check_absent(replica, keys, achieved)?;
+    Ok(values.ok_or(Wanted { consistency: achieved, shortcut: Some(Shortcut::Reached) }))
 }

@@ -11,7 +11,7 @@ use kvcore_types::Result;
 use super::layout::{LOCK, SUBDIRECTORIES, is_empty_dir};
 
 /// The names of the files beside the subdirectories, without their extensions.
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     LOCK,
     "identity",
     "reserve",
@@ -22,6 +22,7 @@ const FILES: [&str; 13] = [
     "distkv-restoring",
     "distkv-revocations",
     "distkv-shared",
+    "distkv-shared-cache",
     "distkv-shared-running",
     "distkv-shared-users",
     "distkv-tls-required",

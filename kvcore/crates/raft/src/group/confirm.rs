@@ -3,11 +3,13 @@
 //! A leader of a later term needs the votes of a majority, and each voter raises its `highest_term` before its vote
 //! leaves. So if a majority reports no later term after a read has arrived, no other leader had been elected when it
 //! arrived. `raft::lease` explains why the published membership and the read index can be trusted.
+//!
+//! A follower can report its term with the read itself, as a [`Witness`]. Among three voters, the leader then asks nobody.
 
 use std::time::Duration;
 
 use kvcore_rpc::message::LeaderTerm;
-use kvcore_types::{Bug, Result, injected};
+use kvcore_types::{Bug, ReplicaId, Result, injected};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
@@ -16,6 +18,21 @@ use crate::replication::confirmer::{Confirmer, Voter};
 
 /// How long a confirmed read waits for its index to be applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A replica's latest term at some time after a read began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Witness {
+    /// The replica.
+    pub replica: ReplicaId,
+    /// It had not voted in any later term.
+    pub term: u64,
+}
+
+impl Witness {
+    fn confirms(self, leader: &LeaderTerm) -> bool {
+        self.replica.0 == leader.to && (self.term <= leader.term || injected(Bug::UncheckedWitness))
+    }
+}
 
 impl Group {
     /// Prepares a linearizable read of this replica: returns true once a majority has confirmed it as the leader, and every
@@ -27,12 +44,17 @@ impl Group {
     ///
     /// # Errors
     /// As [`applied`](Group::applied).
-    pub async fn confirm(&self, confirmer: &Confirmer) -> Result<bool> {
-        let Some((held, others)) = self.other_voters() else { return Ok(false) };
+    pub async fn confirm(&self, confirmer: &Confirmer, witness: Option<Witness>) -> Result<bool> {
+        let Some((held, mut others)) = self.other_voters() else { return Ok(false) };
         self.quiescence.record_request();
         // With this replica, a majority.
-        let needed = others.len().div_ceil(2);
-        if !injected(Bug::StaleConfirmation) && !confirmer.confirm(others, needed).await {
+        let mut needed = others.len().div_ceil(2);
+        let has_confirmed = |voter: &mut Voter| witness.is_some_and(|it| it.confirms(&voter.1));
+        needed -= others.extract_if(.., has_confirmed).count();
+        if needed > 0
+            && !injected(Bug::StaleConfirmation)
+            && !confirmer.confirm(others, needed).await
+        {
             return Ok(false);
         }
         self.applied(held.index, APPLY_TIMEOUT).await?;
@@ -42,10 +64,11 @@ impl Group {
     /// The index that any replica must apply for a linearizable read. Unlike [`read_index`](Group::read_index), which it falls
     /// back to, it sends nothing to the learners.
     pub async fn confirmed_index(&self, confirmer: &Confirmer) -> Result<u64> {
-        let index = match self.confirm(confirmer).await?.then(|| self.lease.applied()).flatten() {
-            Some(applied) => applied,
-            None => self.read_index().await?,
-        };
+        let index =
+            match self.confirm(confirmer, None).await?.then(|| self.lease.applied()).flatten() {
+                Some(applied) => applied,
+                None => self.read_index().await?,
+            };
         // The replica that reads waits for this index, which deferred replication could otherwise hold back.
         self.announce_commit(index);
         Ok(index)
@@ -72,6 +95,19 @@ impl Group {
             .filter(|voter| **voter != own)
             .map(|&to| Some((membership.get_node(&to)?.node, LeaderTerm { group, to, term })));
         Some((held, others.collect::<Option<_>>()?))
+    }
+
+    /// This replica's witness for a read that has begun, unless it has stopped.
+    pub fn witness(&self) -> Option<Witness> {
+        let term = self.log.highest_term();
+        self.confirms(term).then_some(Witness { replica: self.tag.replica, term })
+    }
+
+    /// Whether this replica leads as far as it knows, and has applied every commit that a client may have seen if it does.
+    pub async fn leads_unconfirmed(&self) -> bool {
+        let Some((held, _)) = self.other_voters() else { return false };
+        self.quiescence.record_request();
+        self.applied(held.index, APPLY_TIMEOUT).await.is_ok()
     }
 
     /// Whether this replica runs and knows of no later term.

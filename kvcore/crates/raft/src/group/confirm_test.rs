@@ -40,7 +40,7 @@ async fn established() -> (Vec<TestNode>, Confirmer) {
     let nodes = three_nodes_with([timers.clone(), timers.clone(), timers]).await;
     let confirmer = Confirmer::new(nodes[0].pool.clone(), 2 * TIMEOUT);
     let since = Instant::now();
-    while !nodes[0].group().confirm(&confirmer).await.unwrap() {
+    while !nodes[0].group().confirm(&confirmer, None).await.unwrap() {
         assert!(since.elapsed() < TIMEOUT, "no read is confirmed");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -68,9 +68,11 @@ async fn one_unresponsive_follower_delays_no_read() {
     let _silent = intercept(&nodes[2]);
     for _ in 0..3 {
         propose(&nodes, "write").await;
-        assert!(tokio::time::timeout(TIMEOUT, group.confirm(&confirmer)).await.unwrap().unwrap());
+        assert!(
+            tokio::time::timeout(TIMEOUT, group.confirm(&confirmer, None)).await.unwrap().unwrap()
+        );
     }
-    assert!(!nodes[1].group().confirm(&confirmer).await.unwrap(), "a follower");
+    assert!(!nodes[1].group().confirm(&confirmer, None).await.unwrap(), "a follower");
     close(nodes).await;
 }
 
@@ -80,12 +82,15 @@ async fn reads_succeed_when_the_fastest_follower_stops_responding() {
         let (nodes, confirmer) = established().await;
         let group = nodes[0].group();
         for _ in 0..10 {
-            assert!(group.confirm(&confirmer).await.unwrap());
+            assert!(group.confirm(&confirmer, None).await.unwrap());
         }
         let _silent = intercept(&nodes[silent]);
         for _ in 0..3 {
             assert!(
-                tokio::time::timeout(TIMEOUT, group.confirm(&confirmer)).await.unwrap().unwrap()
+                tokio::time::timeout(TIMEOUT, group.confirm(&confirmer, None))
+                    .await
+                    .unwrap()
+                    .unwrap()
             );
         }
         close(nodes).await;
@@ -100,10 +105,10 @@ async fn a_read_does_not_use_a_request_that_was_sent_before_it_arrived() {
     nodes[2].stop().await;
     let group = nodes[0].group();
     let mut responses = intercept(&nodes[1]);
-    let mut early = group.confirm(&confirmer).boxed();
+    let mut early = group.confirm(&confirmer, None).boxed();
     assert!((&mut early).now_or_never().is_none());
     let (confirmed, release) = responses.recv().await.unwrap();
-    let mut late = [(); 2].map(|()| group.confirm(&confirmer).boxed());
+    let mut late = [(); 2].map(|()| group.confirm(&confirmer, None).boxed());
     late.iter_mut().for_each(|read| assert!(read.now_or_never().is_none()));
     release.send(Ok(confirmed)).unwrap();
     assert!(early.await.unwrap());
@@ -123,7 +128,7 @@ async fn a_read_is_confirmed_after_a_panic_in_its_sender() {
     nodes[2].stop().await;
     let restarts = nodes[0].pool.restarts().clone();
     restarts.inject_panic("confirmer");
-    assert!(nodes[0].group().confirm(&confirmer).await.unwrap());
+    assert!(nodes[0].group().confirm(&confirmer, None).await.unwrap());
     assert_eq!(restarts.recent(), ["confirmer"]);
     close(nodes).await;
 }

@@ -34,7 +34,7 @@ impl Group {
     ) -> Result<message::ReadLease> {
         let refused = |cause| Error::new(Kind::Unavailable, cause).with("group", self.tag.group);
         let no_lease = || refused("the leader has no lease, or the membership is changing");
-        let last = || self.log.state().last.map_or(0, |last| last.index);
+        let last = || self.log.last_index();
         let term = self.leads_in().ok_or_else(|| self.not_leader())?;
         let longest = self.lease.longest_grant();
         self.quiescence.record_request();

@@ -210,7 +210,7 @@ impl Group {
             lease: lease.clone(),
             progress: progress.clone(),
             vote_hold,
-            read_lease: ReadLease::default(),
+            read_lease: ReadLease::new(log.listener().cloned()),
             backoff: log.backoff().clone(),
         });
         let stop = Arc::new(stop);
@@ -431,7 +431,7 @@ impl Group {
 
     /// [`announce_commit`](Group::announce_commit) for the last log index.
     pub fn announce_all(&self) {
-        self.announce_commit(self.log.state().last.map_or(0, |last| last.index));
+        self.announce_commit(self.log.last_index());
     }
 
     /// Handles a Raft RPC. Appends are processed in call order.

@@ -71,6 +71,11 @@ impl Group {
         self.lease.has_applied(index)
     }
 
+    /// The index of the last entry that is applied here, or 0.
+    pub fn applied_index(&self) -> u64 {
+        self.lease.applied().unwrap_or(0)
+    }
+
     /// Waits until `index` is applied locally.
     ///
     /// # Errors

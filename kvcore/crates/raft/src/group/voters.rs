@@ -127,7 +127,7 @@ impl Group {
         if injected(Bug::HalfChange) && self.voters().joint {
             return Ok(());
         }
-        let last_index = self.log.state().last.map_or(0, |last| last.index);
+        let last_index = self.log.last_index();
         // New leases are prevented first, because the revocation covers only those that exist when it begins.
         let mut suspension = self.grants.suspend(term, last_index);
         if !(injected(Bug::UnrevokedScaleIn) && voters.len() == 1) {

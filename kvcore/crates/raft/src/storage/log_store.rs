@@ -24,6 +24,7 @@ use super::memory_log::MemoryLog;
 pub use super::memory_log::Weight;
 use crate::election_backoff::ElectionBackoff;
 use crate::group_lock::GroupLock;
+use crate::listener::Listener;
 use crate::membership;
 use crate::types::{Consensus, LeaderId, LogEntry, LogId, Payload, Vote, log_id, position};
 
@@ -45,6 +46,7 @@ pub struct LogStore {
     /// The highest term of a vote that is stored or being stored.
     term: Arc<AtomicU64>,
     backoff: ElectionBackoff,
+    listener: Option<Arc<dyn Listener>>,
     /// Held by the writer, so that no other replica writes a vote or an entry concurrently.
     _lock: Option<GroupLock>,
 }
@@ -70,12 +72,30 @@ impl LogStore {
     fn new(backend: Backend) -> LogStore {
         let fault = Fault::default();
         let backoff = ElectionBackoff::default();
-        LogStore { backend, fault, term: Arc::default(), backoff, _lock: None }
+        LogStore { backend, fault, term: Arc::default(), backoff, listener: None, _lock: None }
+    }
+
+    /// Sets the listener of the replica that will use this log.
+    #[must_use]
+    pub fn with_listener(self, listener: Option<Arc<dyn Listener>>) -> LogStore {
+        LogStore { listener, ..self }
+    }
+
+    pub(crate) fn listener(&self) -> Option<&Arc<dyn Listener>> {
+        self.listener.as_ref()
+    }
+
+    /// The index of the last entry, or 0.
+    pub fn last_index(&self) -> u64 {
+        self.state().last.map_or(0, |last| last.index)
     }
 
     /// Raises [`highest_term`](LogStore::highest_term).
     pub(crate) fn record_vote(&self, vote: &Vote) {
         self.term.fetch_max(vote.leader_id.term, Ordering::SeqCst);
+        if let Some(listener) = &self.listener {
+            listener.entering(self.highest_term());
+        }
     }
 
     /// No vote or acknowledgement of a higher term has left the replica, because each waits for its vote to be stored.
@@ -336,6 +356,11 @@ impl RaftLogStorage<Consensus> for LogStore {
     {
         let records: Result<Vec<Record>> = entries.into_iter().map(record).collect();
         let records = records.map_err(|error| self.fault.record_io(error))?;
+        if let Some(listener) = &self.listener {
+            for Record { position, kind, payload } in &records {
+                listener.appending(position.index, (*kind == NORMAL).then_some(payload));
+            }
+        }
         match &self.backend {
             Backend::Disk(log) => {
                 let fault = self.fault.clone();

@@ -291,6 +291,9 @@ impl StateMachine {
 
     async fn replace(&mut self, meta: &SnapshotMeta, staged: Staged) -> Result<()> {
         let tag = self.parts.tag;
+        if let Some(listener) = self.parts.log.listener() {
+            listener.appending(meta.last_log_id.map_or(0, |id| id.index), None);
+        }
         let applied = Applied::from_meta(meta)?.encode()?;
         let marker =
             InstallMarker::new(meta.last_log_id.as_ref().map(position), applied, staged.runs());

@@ -56,13 +56,9 @@ impl From<Command> for message::Execute {
             sequence: command.sequence,
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
-            hops: 0,
-            rules: None,
-            cache_lease: 0,
-            in_process: false,
-            snapshot: None,
             owner: command.owner.0,
             operation,
+            ..message::Execute::default()
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{self, Either};
-use kvcore_types::{NodeId, PartitionId, Result};
+use kvcore_types::{NodeId, Result};
 use tokio::time::Instant;
 
 use super::Inner;
@@ -86,9 +86,25 @@ impl Peer {
         }
     }
 
-    /// Whether this is a node in this process with a replica of the partition.
-    pub fn has_replica(&self, partition: PartitionId) -> bool {
-        matches!(&self.0, PeerKind::Local { handler, .. } if handler.has_replica(partition))
+    /// The node that it calls, if it was named by its id.
+    pub fn node(&self) -> Option<NodeId> {
+        match &self.0 {
+            PeerKind::Remote { target: Target::Node(node), .. } => Some(*node),
+            _ => None,
+        }
+    }
+
+    /// Whether this is a node in this process.
+    pub fn is_local(&self) -> bool {
+        matches!(&self.0, PeerKind::Local { .. })
+    }
+
+    /// The read cache of a node in this process.
+    pub fn cache(&self) -> Option<kvcore_cache::Reader> {
+        match &self.0 {
+            PeerKind::Local { handler, .. } => handler.cache(),
+            PeerKind::Remote { .. } => None,
+        }
     }
 
     /// Whether there is a live link.

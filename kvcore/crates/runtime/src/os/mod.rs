@@ -6,6 +6,7 @@
 //! - `ownership` finds the user as whom root works in a directory.
 //! - `platform` holds the calls that differ between operating systems, and `apple` the unsafe ones among them.
 //! - `resources` reads the limits on threads and file descriptors, and CPU times.
+//! - `shared_memory` maps memory into several processes.
 //! - `signals` keeps the host's signals away from the library's threads.
 //! - `warning` writes warnings to the log or to stderr.
 //!
@@ -20,6 +21,8 @@ mod inheritance;
 mod ownership;
 mod platform;
 mod resources;
+#[allow(unsafe_code)]
+mod shared_memory;
 mod signals;
 mod warning;
 
@@ -37,5 +40,6 @@ pub use platform::{
 pub use resources::{
     check_threads, descriptor_limit, idle_time, no_thread, reserved_descriptors, runnable_time,
 };
+pub use shared_memory::SharedMemory;
 pub use signals::{block_only_sigpipe, block_signals};
 pub use warning::{print_warning, warn_of_data_at_risk, warn_of_usage};

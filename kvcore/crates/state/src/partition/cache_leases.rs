@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use kvcore_raft::OwnerLeases;
 use kvcore_rpc::message;
 use kvcore_types::{Bug, injected};
 use parking_lot::Mutex;
@@ -205,7 +203,7 @@ impl CacheLeases {
     }
 
     /// Ends all leases granted so far. The caller must have prevented new ones.
-    async fn revoke_and_wait(&self) {
+    pub(super) async fn revoke_and_wait(&self) {
         let invalidations = {
             let state = &mut *self.0.state.lock();
             let waits = state.revoke_all();
@@ -329,12 +327,6 @@ impl CacheLeases {
     pub fn count(&self) -> usize {
         let now = Instant::now();
         self.0.state.lock().leases.values().filter(|lease| now < lease.until).count()
-    }
-}
-
-impl OwnerLeases for CacheLeases {
-    fn revoke_all(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.revoke_and_wait())
     }
 }
 

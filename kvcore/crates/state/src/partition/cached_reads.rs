@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvcore_raft::{with_drift, within_drift};
 use kvcore_rpc::message;
-use kvcore_types::{Bug, Error, Kind, QUEUE_KEYS, Result, injected, key_hash, limits};
+use kvcore_types::{Bug, Error, Kind, QUEUE_KEYS, Result, Revision, injected, key_hash, limits};
 use tokio::time::Instant;
 
 use super::elapsed::micros;
-use super::expiry::record::{self, Expires};
+use super::expiry::record::{self, Expires, Record};
 use super::replica::Replica;
 
 impl Replica {
@@ -93,15 +93,26 @@ impl Replica {
         let records = self.expiry_records(keys).await?;
         let times = values.iter().zip(registered).zip(records);
         let times = times.map(|((value, registered), record)| {
-            match record::find(&record, value.revision) {
-                Some(Expires::With(_)) => -1,
-                _ if !registered => 0,
-                Some(Expires::At(deadline)) if !injected(Bug::CachedPastTtl) => {
-                    micros(within_drift(self.time_until(deadline))).try_into().unwrap_or(i64::MAX)
-                }
-                _ => i64::MAX,
+            match self.cache_time(&record, value.revision) {
+                None => -1,
+                Some(_) if !registered => 0,
+                Some(time) => time.as_micros().try_into().unwrap_or(i64::MAX),
             }
         });
         Ok(times.collect())
+    }
+
+    /// For how long a value cannot expire. `None` if that is unknown, as for one that belongs to a lease.
+    pub(super) fn cache_time(&self, record: &Record, revision: Revision) -> Option<Duration> {
+        let left = match record::find(record, revision) {
+            Some(Expires::With(_)) => return None,
+            Some(Expires::At(_)) if injected(Bug::CachedPastTtl) => return Some(Duration::MAX),
+            Some(Expires::At(deadline)) if self.group().leads() => self.time_until(deadline),
+            Some(Expires::At(deadline)) => {
+                Duration::from_micros(deadline.saturating_sub(self.local_reads.elapsed_bound()?))
+            }
+            None => return Some(Duration::MAX),
+        };
+        Some(within_drift(left))
     }
 }

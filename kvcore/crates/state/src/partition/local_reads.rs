@@ -11,12 +11,11 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::demand::{Demand, LEASE_IDLE};
 use super::elapsed::micros;
 use super::entry::changed_keys;
 use super::received_keys::ReceivedKeys;
 
-/// Renewals end after this long without a read.
-const IDLE: Duration = Duration::from_secs(5);
 /// How long a read waits for entries to commit before falling back to the leader.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(20);
 /// A later grant would have expired.
@@ -30,6 +29,7 @@ pub struct LocalReads {
     holder: Arc<Holder>,
     /// The task that renews; `None` once the replica is stopping.
     task: Mutex<Option<JoinSet<()>>>,
+    demand: Mutex<Demand>,
     /// The last index for which a read timed out. Later reads do not wait for it.
     stalled: AtomicU64,
 }
@@ -51,18 +51,20 @@ impl LocalReads {
         LocalReads {
             holder: Arc::new(Holder { group, pool, clock, received, used, renewing }),
             task: Mutex::new(Some(JoinSet::new())),
+            demand: Mutex::default(),
             stalled: AtomicU64::default(),
         }
     }
 
-    /// Records a read at this follower, and requests a lease in the background. Returns whether it has one now.
+    /// Records a read at this follower, and requests a lease in the background if reads continue. Returns whether it has one now.
     pub fn request(&self) -> bool {
-        let Holder { used, renewing, .. } = &*self.holder;
+        let Holder { used, renewing, clock, .. } = &*self.holder;
         // Loads first, so that concurrent readers do not write to the same cache line.
         if !used.load(Ordering::Relaxed) {
             used.store(true, Ordering::Relaxed);
         }
         if !renewing.load(Ordering::Relaxed)
+            && self.demand.lock().record(clock.monotonic())
             && let Some(task) = &mut *self.task.lock()
             && !renewing.swap(true, Ordering::Relaxed)
         {
@@ -130,7 +132,7 @@ impl Holder {
         let _panic = self.group.panic_guard();
         let mut last_read = Instant::now();
         self.group.read_lease().set_observer(Some(self.received.clone()));
-        while last_read.elapsed() < IDLE && !self.group.leads() {
+        while last_read.elapsed() < LEASE_IDLE && !self.group.leads() {
             let requested_at = Instant::now();
             let accept = self.group.read_lease().request(self.clock.monotonic());
             let pause = match self.call_leader(false).await {

@@ -10,7 +10,9 @@
 //!   (`read_index`) or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
 //!   point-in-time `view`. `readers` runs reads that may block on the disk. `local_reads` keeps a follower's read lease,
 //!   which the leader grants in `follower_requests`, and `received_keys` tells which entries such a read must wait for.
-//!   `cached_reads` serves the read caches of other processes, whose leases are in `cache_leases`.
+//!   `demand` decides when a lease is worth having, and `wanted` describes a read.
+//! - Caches: `cache_section` keeps that of this node current. `cached_reads` serves those of other nodes, whose leases are in
+//!   `cache_leases`.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
@@ -29,7 +31,9 @@
 mod apply;
 mod backup;
 mod cache_leases;
+mod cache_section;
 mod cached_reads;
+mod demand;
 mod elapsed;
 mod entry;
 mod expiry;
@@ -58,12 +62,15 @@ mod transactions;
 mod usage;
 mod verify;
 mod view;
+mod wanted;
 mod watch;
 mod writer;
 
 pub use apply::state_machine;
 pub use backup::{ChangeBudget, SavedChanges, StopSignal};
 pub use backup::{Export, Importer, Pinned, Summary, commits};
+pub use cache_section::BeforeRead;
+pub use demand::{Demand, LEASE_IDLE};
 pub use expiry::Evictable;
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
@@ -74,4 +81,5 @@ pub use transactions::{Coordinating, TURN_WAIT};
 pub use usage::{Amount, Breakdown, UsageQuery};
 pub use verify::{audit, audit_entry};
 pub use view::{Pair, ReadView, Span};
+pub use wanted::{Shortcut, Wanted};
 pub use watch::{Polled, Subscribed};

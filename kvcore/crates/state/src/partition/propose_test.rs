@@ -25,6 +25,7 @@ async fn start_leader(engine: Arc<dyn Engine>, env: Environment) -> Replica {
     let pool = Pool::new(Identity::default(), None, &limits, env.clone());
     let replica = Replica::start(ReplicaOptions {
         signal: Default::default(),
+        cache: None,
         expiry: Default::default(),
         confirmer: kvcore_raft::Confirmer::new(pool.clone(), Timers::default().heartbeat),
         reads: Default::default(),

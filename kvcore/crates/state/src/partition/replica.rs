@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvcore_raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
+use kvcore_cache::Cache;
+use kvcore_raft::{Confirmer, Group, GroupOptions, Listener, LogStore, Staging};
 use kvcore_rpc::waits::Wait;
 use kvcore_rpc::{ClusterTime, Pool};
 use kvcore_storage::engine::{Engine, Family, View, keys};
@@ -24,6 +25,7 @@ use tracing::{Instrument, trace_span};
 use super::apply::Partition;
 use super::backup::StopSignal;
 use super::cache_leases::CacheLeases;
+use super::cache_section::{CacheSection, LeaderCaches};
 use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
@@ -36,6 +38,7 @@ use super::readers::{ReadPools, Readers};
 use super::records::{Value, parse_optional};
 use super::split::Tracker;
 use super::transactions::{Deletions, Locks, Reservations};
+use super::wanted::{Shortcut, Wanted};
 use super::watch::Feed;
 
 /// The longest that a read waits for locks before its client must retry.
@@ -72,6 +75,8 @@ pub struct ReplicaOptions {
     pub confirmer: Confirmer,
     /// Where the node learns of stops.
     pub signal: StopSignal,
+    /// The node's read cache, if it has one.
+    pub cache: Option<Cache>,
 }
 
 /// A running replica of one partition. Usable from any task.
@@ -96,6 +101,7 @@ pub struct Replica {
     pub local_reads: LocalReads,
     /// The leases that it has granted to the read caches of other processes.
     pub cache_leases: CacheLeases,
+    pub(super) cache_section: Option<Arc<CacheSection>>,
     /// The limit for the keys that are registered for caches.
     pub(super) cache_table_bytes: usize,
     pub(super) engine: Arc<dyn Engine>,
@@ -147,9 +153,14 @@ impl Replica {
         let stamper =
             Stamper::new(apply.expiry.applied.clone(), &env, time.clone(), options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
+        let last_index = options.log.last_index();
+        let cache_section = options
+            .cache
+            .map(|cache| CacheSection::new(cache, partition, options.replica, last_index));
+        let listener = cache_section.clone().map(|section| section as Arc<dyn Listener>);
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
-            log: options.log,
+            log: options.log.with_listener(listener),
             engine: engine.clone(),
             apply: Box::new(apply),
             pool: options.pool.clone(),
@@ -159,7 +170,7 @@ impl Replica {
         .await?;
         let lease = Lease::new(group.clone(), env.clone());
         let cache_leases = CacheLeases::default();
-        group.set_owner_leases(Box::new(cache_leases.clone()));
+        group.set_owner_leases(Box::new(LeaderCaches(cache_section.clone(), cache_leases.clone())));
         let proposer = Proposer::start(
             group.clone(),
             cache_leases.clone(),
@@ -185,6 +196,7 @@ impl Replica {
             lease,
             local_reads,
             cache_leases,
+            cache_section,
             cache_table_bytes: CACHE_TABLE_BYTES << limit_doublings,
             engine,
             stopped,
@@ -265,23 +277,20 @@ impl Replica {
         self.group.read_state(|| self.check_unsealed())
     }
 
-    /// Reads a key's value and revision. Also returns the consistency level, which is at least `wanted`. A follower
+    /// Reads a key's value and revision. Also returns the consistency level, which is at least the one asked for unless the read is tentative. A follower
     /// contacts the leader unless a stale read is enough.
     ///
     /// # Errors
     /// `Unavailable` if there is no leader or this replica is catching up; `Overloaded`, `Internal`;
     /// `Corruption`, which stops the replica.
-    pub async fn read(
-        &self,
-        key: &[u8],
-        wanted: Consistency,
-    ) -> Result<(Option<Value>, Consistency)> {
+    pub async fn read(&self, key: &[u8], asked: Wanted) -> Result<(Option<Value>, Consistency)> {
+        let wanted = asked.consistency;
         let name = key;
         let key = keys::data(self.group_id(), key);
         let cached = || self.check_read(self.engine.get_resident(Family::Data, &key));
         // Check locks first: a released lock's write is already in the engine.
         let names = [name];
-        let read = self.read_consistent(wanted, &names, || {
+        let read = self.read_consistent(asked, &names, || {
             let writers = self.locks.blockers(Access::Read(name), wanted);
             match writers.is_empty() && self.due_until(wanted).is_none() {
                 true => cached().map(Ok),
@@ -329,15 +338,11 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read).
     pub(crate) async fn ensure_fresh(&self, wanted: Consistency) -> Result<Consistency> {
-        self.ensure_fresh_for(wanted, &[]).await
+        self.ensure_fresh_for(wanted.into(), &[]).await
     }
 
     /// As `ensure_fresh`, but only for reads of these keys, if there are any.
-    pub async fn ensure_fresh_for(
-        &self,
-        wanted: Consistency,
-        keys: &[&[u8]],
-    ) -> Result<Consistency> {
+    pub async fn ensure_fresh_for(&self, wanted: Wanted, keys: &[&[u8]]) -> Result<Consistency> {
         self.read_consistent(wanted, keys, || Ok(())).await.map(|((), consistency)| consistency)
     }
 
@@ -386,13 +391,17 @@ impl Replica {
     /// Runs `read_engine` once the keys are fresh enough for `wanted`; without keys, the whole state.
     pub(super) async fn read_consistent<T>(
         &self,
-        wanted: Consistency,
+        wanted: Wanted,
         keys: &[&[u8]],
         read_engine: impl Fn() -> Result<T>,
     ) -> Result<(T, Consistency)> {
         let read_engine =
             || self.group.read_state(|| self.check_unsealed().and_then(|()| read_engine()));
-        match wanted {
+        let is_tentative = wanted.shortcut == Some(Shortcut::Tentative);
+        match wanted.consistency {
+            reached if wanted.shortcut == Some(Shortcut::Reached) => {
+                return Ok((read_engine()?, reached));
+            }
             Consistency::Stale => {
                 // A learner may not have received the data yet, and would report existing keys as absent.
                 if !self.group.votes() {
@@ -422,12 +431,20 @@ impl Replica {
                         return Ok((result, Consistency::Linearizable));
                     }
                 }
+                if is_tentative
+                    && (self.group.leads_unconfirmed().await
+                        || self.local_reads.catch_up(keys).await?)
+                {
+                    return Ok((read_engine()?, Consistency::Lease));
+                }
             }
         }
         let confirm = async {
             let _waiting = Wait::ReadIndex.begin();
             // A lease read takes the barrier, which also renews the lease.
-            if wanted == Consistency::Lease || !self.group.confirm(&self.confirmer).await? {
+            if wanted.consistency == Consistency::Lease
+                || !self.group.confirm(&self.confirmer, wanted.witness()).await?
+            {
                 self.barrier.wait().await?;
             }
             Ok::<_, Error>(())
@@ -453,6 +470,7 @@ impl Replica {
     /// Stops the replica.
     pub async fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
+        self.cache_section.iter().for_each(|section| section.close());
         self.end_polls();
         self.local_reads.stop().await;
         // Its successor on this node would not know of them.

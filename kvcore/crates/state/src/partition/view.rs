@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvcore_storage::engine::{Family, Item, Page, PageLimits, View, keys};
+use kvcore_storage::engine::{Count, Family, Item, Page, PageLimits, View, keys};
 use kvcore_types::transaction::{Access, AttemptId};
 use kvcore_types::{Consistency, Error, GroupId, Owner, Result, Revision, limits};
 use tokio::time::Instant;
@@ -14,6 +14,7 @@ use super::expiry::record::{self, Expires, Record};
 use super::records::{self, REVISION, Value, parse_optional, parse_stored};
 use super::replica::Replica;
 use super::transactions::TURN_WAIT;
+use super::wanted::Wanted;
 
 /// A key with its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,13 +77,14 @@ impl Replica {
     pub async fn read_view(
         self: &Arc<Self>,
         keys: &[Bytes],
-        wanted: Consistency,
+        asked: Wanted,
     ) -> Result<(ReadView, Consistency)> {
+        let wanted = asked.consistency;
         let keys = if wanted == Consistency::Stale { &[] } else { keys };
         let unlocked = || self.locks.if_unlocked(keys, || self.engine.view()).transpose();
         let unless_due = || self.due_until(wanted).map_or_else(unlocked, |_| Ok(None));
         let names = Vec::from_iter(keys.iter().map(|key| &key[..]));
-        let (mut view, consistency) = self.read_consistent(wanted, &names, unless_due).await?;
+        let (mut view, consistency) = self.read_consistent(asked, &names, unless_due).await?;
         if view.is_none() {
             self.expire_on_access(keys, &[]).await?;
             view = self.group().read_state(unlocked)?;
@@ -113,10 +115,11 @@ impl Replica {
     pub async fn read_view_for_page(
         self: &Arc<Self>,
         span: &Span,
-        wanted: Consistency,
+        asked: Wanted,
     ) -> Result<(ReadView, Consistency)> {
+        let wanted = asked.consistency;
         let (view, consistency) =
-            match self.read_consistent(wanted, &[], || self.view_for(span, wanted)).await? {
+            match self.read_consistent(asked, &[], || self.view_for(span, wanted)).await? {
                 (Ok(view), consistency) => (view, consistency),
                 (Err(writers), consistency) => {
                     if !writers.is_empty() {
@@ -212,6 +215,30 @@ impl ReadView {
         let page = self.view.page_cached(Family::Data, range, span.reverse, page_limits);
         self.replica.check_read(page.and_then(|page| page.map(parse_page).transpose()))
     }
+
+    /// Counts the first keys of a span, in ascending order.
+    ///
+    /// # Errors
+    /// As [`get`](ReadView::get).
+    pub fn count(&self, span: &Span) -> Result<Count> {
+        let (range, _) = span.bounds(self.group());
+        self.replica
+            .check_read(self.view.count(Family::Data, range, span.pairs).and_then(parse_count))
+    }
+
+    /// As [`count`](ReadView::count), for at most `limit` keys that are in memory. Does not block.
+    ///
+    /// # Errors
+    /// As [`get`](ReadView::get).
+    pub fn count_cached(&self, span: &Span, limit: usize) -> Result<Option<Count>> {
+        let (range, _) = span.bounds(self.group());
+        let count = self.view.count_cached(Family::Data, range, span.pairs.min(limit));
+        self.replica.check_read(count.and_then(|count| count.map(parse_count).transpose()))
+    }
+}
+
+fn parse_count(Count { keys, last }: Count) -> Result<Count> {
+    Ok(Count { keys, last: last.as_ref().map(records::user_key).transpose()? })
 }
 
 pub(super) fn parse_page(Page { items, more }: Page) -> Result<(Vec<Pair>, bool)> {

@@ -23,7 +23,7 @@ use kvcore_types::{Error, Kind, Result};
 use parking_lot::{Mutex, RwLock};
 
 use super::memtable::{Frozen, Memtable};
-use super::overlay::OverlayView;
+use super::overlay::{MAX_INLINE_CHANGES, OverlayView};
 use super::read_cache::ReadCache;
 use super::{
     Batch, Engine, Family, FamilyRange, Ranges, Run, RunWriter, Runs, View, retry_while_overloaded,
@@ -33,6 +33,11 @@ use super::{
 const MAX_PENDING_TABLES: usize = 2;
 /// Waiting tables are merged while they are below this fraction of a full one.
 const MERGE_DIVISOR: usize = 64;
+/// Up to this many bytes, the changes that views overlay are not flushed for them. A flush wakes a thread, and empties the
+/// read cache.
+const FEW_BYTES: usize = 64 * 1024;
+/// After this many views they are flushed anyway, because the overlay slows each read.
+const MAX_OVERLAID_VIEWS: usize = 64;
 /// The delay before retrying a rejected flush.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long a flush of all tables waits for the disk.
@@ -64,6 +69,8 @@ struct Tables {
     cache: ReadCache,
     /// Tables waiting to be flushed, oldest first.
     full: Vec<Arc<Frozen>>,
+    /// The views of those tables since the last flush.
+    overlaid_views: usize,
     /// The error of the last flush, if it failed.
     write_error: Option<Error>,
 }
@@ -72,10 +79,17 @@ impl Tables {
     /// Freezes the newest table and starts another.
     fn rotate(&mut self) {
         if !self.newest.is_empty() {
-            let next = self.cache.take_table();
+            let is_small = self.newest.size() <= FEW_BYTES;
+            let next = if is_small { Memtable::default() } else { self.cache.take_table() };
             let full = std::mem::replace(&mut self.newest, next).freeze();
             self.full.push(Arc::new(full));
         }
+    }
+
+    /// Whether the waiting tables are too small to be worth a flush.
+    fn are_few_waiting(&self) -> bool {
+        self.full.iter().map(|full| full.size()).sum::<usize>() <= FEW_BYTES
+            && self.full.iter().map(|full| full.len()).sum::<usize>() <= MAX_INLINE_CHANGES / 2
     }
 
     /// Merges small pending tables of similar size into the newest, so that frequent views do not multiply tables.
@@ -153,8 +167,8 @@ impl<E: Engine> BufferedEngine<E> {
         if let Some(value) = found.as_ref().map(Option::as_deref)
             && ReadCache::is_cacheable(family, key, value)
             && let Some(mut tables) = self.shared.tables.try_write()
-            // While tables wait, the cache must not grow: each rotation would add its memory to theirs.
-            && tables.full.is_empty()
+            // While large tables wait, the cache must not grow: each rotation would add its memory to theirs.
+            && tables.are_few_waiting()
         {
             tables.cache.insert(ticket, key, value, self.shared.table_bytes);
         }
@@ -187,6 +201,7 @@ impl<E: Engine> Shared<E> {
             let written = retry_while_overloaded(timeout, write);
             let mut tables = self.tables.write();
             tables.cache.invalidate();
+            tables.overlaid_views = 0;
             tables.write_error = written.as_ref().err().map(Error::duplicate);
             written?;
             // Removed only after the write, so that a concurrent read finds each key in the table or in the engine.
@@ -317,12 +332,15 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         tables.merge_small(self.shared.table_bytes);
         tables.rotate();
         let waiting: Vec<_> = tables.full.iter().rev().cloned().collect();
-        drop(tables);
         if waiting.is_empty() {
             return Ok(below);
         }
-        // A flush leaves later views fewer tables to merge.
-        self.wake_flusher();
+        tables.overlaid_views += 1;
+        let should_flush = !tables.are_few_waiting() || tables.overlaid_views > MAX_OVERLAID_VIEWS;
+        drop(tables);
+        if should_flush {
+            self.wake_flusher();
+        }
         Ok(Arc::new(OverlayView { tables: waiting, below }))
     }
 

@@ -164,13 +164,16 @@ fn the_read_cache_stays_within_one_table() {
 }
 
 #[test]
-fn the_read_cache_does_not_grow_while_tables_wait() {
-    let stalled = FaultyEngine::new(|| Err(Error::new(Kind::Overloaded, "behind")));
-    let engine = BufferedEngine::new(stalled, 1000).unwrap();
-    engine.write(&put("key", "value")).unwrap();
-    engine.view().unwrap();
-    assert_eq!(engine.get(Family::Data, b"other").unwrap(), None);
-    assert!(engine.shared.tables.read().cache.get(Family::Data, b"other").is_err());
+fn the_read_cache_does_not_grow_while_large_tables_wait() {
+    let is_cached = [1, FEW_BYTES].map(|bytes| {
+        let stalled = FaultyEngine::new(|| Err(Error::new(Kind::Overloaded, "behind")));
+        let engine = BufferedEngine::new(stalled, 4 * FEW_BYTES).unwrap();
+        engine.write(&put("key", "v".repeat(bytes))).unwrap();
+        engine.view().unwrap();
+        assert_eq!(engine.get(Family::Data, b"other").unwrap(), None);
+        engine.shared.tables.read().cache.get(Family::Data, b"other").is_ok()
+    });
+    assert_eq!(is_cached, [true, false]);
 }
 
 #[test]

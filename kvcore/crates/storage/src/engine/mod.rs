@@ -63,7 +63,7 @@ pub use background::Background;
 pub use batch::{Batch, Operation};
 pub use buffered::BufferedEngine;
 pub use memory::MemoryEngine;
-pub use page::{Item, Page, PageLimits};
+pub use page::{Count, Item, Page, PageLimits};
 #[cfg(feature = "rocksdb")]
 pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, remove_corrupt_database};
 pub(crate) use run::FamilyRange;
@@ -342,6 +342,27 @@ pub trait View: Send + Sync + 'static {
         _limits: PageLimits,
     ) -> Result<Option<Page>> {
         Ok(None)
+    }
+
+    /// Counts the first keys of a range, up to a limit that is not 0.
+    ///
+    /// # Errors
+    /// As [`Engine::get`].
+    fn count(&self, family: Family, range: Range<Vec<u8>>, limit: usize) -> Result<Count> {
+        self.page(family, range, false, PageLimits::keys(limit)).map(Count::of)
+    }
+
+    /// As [`count`](View::count), or `None` if that would read from the disk or take long. Does not block.
+    ///
+    /// # Errors
+    /// As [`Engine::get`].
+    fn count_cached(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        limit: usize,
+    ) -> Result<Option<Count>> {
+        Ok(self.page_cached(family, range, false, PageLimits::keys(limit))?.map(Count::of))
     }
 
     /// As [`page`](View::page), returning keys with untruncated values.

@@ -10,10 +10,10 @@ use kvcore_types::{Error, Result};
 
 use super::memtable::Frozen;
 use super::page::PageBuilder;
-use super::{Family, Item, Page, PageLimits, View};
+use super::{Count, Family, Item, Page, PageLimits, View};
 
 /// More changes take too long to sort and skip on an async thread.
-const MAX_INLINE_CHANGES: usize = 512;
+pub(super) const MAX_INLINE_CHANGES: usize = 512;
 
 /// A key, and its value unless it was deleted.
 type Change<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -52,15 +52,44 @@ impl View for OverlayView {
         reverse: bool,
         limits: PageLimits,
     ) -> Result<Option<Page>> {
-        if self.tables.iter().map(|table| table.len()).sum::<usize>() > MAX_INLINE_CHANGES {
+        if self.has_many_changes() {
             return Ok(None);
         }
         let below = |range| self.below.page_cached(family, range, reverse, limits);
         self.merged(family, range, reverse, limits, below)
     }
+
+    fn count(&self, family: Family, range: Range<Vec<u8>>, limit: usize) -> Result<Count> {
+        match self.changes(family, &range) {
+            true => self.page(family, range, false, PageLimits::keys(limit)).map(Count::of),
+            false => self.below.count(family, range, limit),
+        }
+    }
+
+    fn count_cached(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        limit: usize,
+    ) -> Result<Option<Count>> {
+        if self.has_many_changes() || self.changes(family, &range) {
+            let page = self.page_cached(family, range, false, PageLimits::keys(limit))?;
+            return Ok(page.map(Count::of));
+        }
+        self.below.count_cached(family, range, limit)
+    }
 }
 
 impl OverlayView {
+    fn has_many_changes(&self) -> bool {
+        self.tables.iter().map(|table| table.len()).sum::<usize>() > MAX_INLINE_CHANGES
+    }
+
+    /// Whether a table changes a key of the range.
+    fn changes(&self, family: Family, range: &Range<Vec<u8>>) -> bool {
+        self.tables.iter().any(|table| table.range(family, range).next().is_some())
+    }
+
     /// Merges the changes with the pages from `read_below`; `None` if that misses.
     fn merged(
         &self,
@@ -70,7 +99,7 @@ impl OverlayView {
         limits: PageLimits,
         read_below: impl Fn(Range<Vec<u8>>) -> Result<Option<Page>>,
     ) -> Result<Option<Page>> {
-        if self.tables.iter().all(|table| table.range(family, &range).next().is_none()) {
+        if !self.changes(family, &range) {
             return read_below(range);
         }
         let mut page = PageBuilder::new(limits);

@@ -2,7 +2,7 @@
 //! pair.
 
 use bytes::Bytes;
-use kvcore_types::Copier;
+use kvcore_types::{Copier, limits};
 
 /// The size limits of a page.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +21,11 @@ impl PageLimits {
     /// Limits without truncation of values.
     pub fn of(items: usize, bytes: usize) -> PageLimits {
         PageLimits { items, bytes, whole: usize::MAX, head: 0 }
+    }
+
+    /// Limits for a page without values.
+    pub(super) fn keys(items: usize) -> PageLimits {
+        PageLimits { items, bytes: limits::PAGE_BYTES, whole: 0, head: 0 }
     }
 }
 
@@ -42,6 +47,21 @@ pub struct Page {
     pub items: Vec<Item>,
     /// Whether more pairs follow in the range. Unspecified if the item limit was zero.
     pub more: bool,
+}
+
+/// The number of the first keys of a range.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Count {
+    /// The keys that were counted.
+    pub keys: usize,
+    /// The last of them, if more may follow.
+    pub last: Option<Bytes>,
+}
+
+impl Count {
+    pub(super) fn of(Page { mut items, more }: Page) -> Count {
+        Count { keys: items.len(), last: items.pop().filter(|_| more).map(|item| item.key) }
+    }
 }
 
 pub(super) struct PageBuilder {

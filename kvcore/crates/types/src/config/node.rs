@@ -108,6 +108,9 @@ pub struct NodeConfig {
     /// Whether `join` comes from the setting `peers`, so that the node chooses the addresses that were not set.
     #[doc(hidden)]
     pub has_peers: bool,
+    /// Whether the node is that of a shared store.
+    #[doc(hidden)]
+    pub is_shared: bool,
     /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.
     #[doc(hidden)]
     pub former: Option<(ClusterId, Vec<String>)>,
@@ -148,6 +151,7 @@ impl Default for NodeConfig {
             cluster_name: None,
             listen_chosen: false,
             has_peers: false,
+            is_shared: false,
             former: None,
         }
     }

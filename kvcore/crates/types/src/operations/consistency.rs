@@ -54,6 +54,9 @@ pub struct Freshness {
     /// Lets a follower serve the read: it gets the read index from the leader, and the value locally. Any replica may
     /// serve a stale read regardless.
     pub nearest: bool,
+    /// The caller validates the result later, so a leader need not confirm its leadership for a linearizable read. If it
+    /// does not, it reports the level `Lease`.
+    pub tentative: bool,
 }
 
 impl Freshness {

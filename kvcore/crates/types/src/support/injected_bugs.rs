@@ -116,6 +116,12 @@ pub enum Bug {
     UncancelledStop,
     /// A snapshot shares a cut that has begun before its call.
     EarlyCut,
+    /// A follower vouches for a leader without regard to its own term.
+    UncheckedWitness,
+    /// A transaction that has read one key tentatively does not validate it.
+    UnvalidatedRead,
+    /// A replica leaves the keys of the entries that it appends in the cache.
+    UnannouncedAppend,
 }
 
 /// Whether the bug is enabled.

@@ -96,19 +96,41 @@ impl Router {
     /// For a local read, the shared store's node, in whichever process, while it is a member. It forwards and counts the
     /// reads that it cannot serve.
     pub(crate) fn read_host(&self, freshness: Freshness) -> Option<NodeId> {
-        // By address, because an ephemeral node that joins again has another id.
-        let host = self.is_local_read(freshness).then(|| self.first_endpoint())?;
-        let Some(node) = host.caller().and_then(|caller| caller.node) else {
-            host.dial();
-            return None;
+        self.is_local_read(freshness).then(|| self.host())?
+    }
+
+    /// The shared store's node, while it is a member.
+    fn host(&self) -> Option<NodeId> {
+        let node = match self.0.hosted.get()?.0.id() {
+            Some(node) => node,
+            // By address, because an ephemeral node that joins again has another id.
+            None => {
+                let host = self.first_endpoint();
+                let node = host.caller().and_then(|caller| caller.node);
+                if node.is_none() {
+                    host.dial();
+                }
+                node?
+            }
         };
         self.0.table.read().members.contains_key(&node).then_some(node)
     }
 
-    /// Whether this process hosts a node with a replica of the partition.
-    pub(crate) fn hosts_replica(&self, partition: PartitionId) -> bool {
-        let Some((hosted, _)) = self.0.hosted.get() else { return false };
-        hosted.0.read().as_ref().is_some_and(|node| node.peer.has_replica(partition))
+    /// Whether a peer is the shared store's node.
+    pub(crate) fn is_host(&self, peer: &Peer) -> bool {
+        peer.is_local() || self.host().is_some_and(|host| peer.node() == Some(host))
+    }
+
+    /// The shared store's node, if it has a replica of the partition.
+    pub(crate) fn host_with_replica(&self, partition: PartitionId) -> Option<Peer> {
+        let host = self.host().filter(|host| self.holds(*host, partition))?;
+        let (hosted, peer) = self.0.hosted.get()?;
+        Some(if hosted.id().is_some() { peer.clone() } else { self.node(host) })
+    }
+
+    /// The cache of the node in this process.
+    pub(crate) fn hosted_cache(&self) -> Option<kvcore_cache::Reader> {
+        self.0.hosted.get()?.0.0.read().as_ref()?.peer.cache()
     }
 
     pub(crate) fn holds(&self, node: NodeId, partition: PartitionId) -> bool {

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kvcore_rpc::message::request;
 use kvcore_rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
-use kvcore_types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
+use kvcore_types::{ClusterId, Error, Kind, NodeId, Result};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
@@ -91,7 +91,7 @@ impl Handler for Current {
         self.start.read().handlers.time()
     }
 
-    fn has_replica(&self, partition: PartitionId) -> bool {
-        self.start.read().handlers.has_replica(partition)
+    fn cache(&self) -> Option<kvcore_cache::Reader> {
+        self.start.read().handlers.cache()
     }
 }

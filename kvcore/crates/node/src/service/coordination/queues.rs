@@ -30,12 +30,12 @@ pub(super) async fn claim(
         let value_omitted = bytes >= limits::PAGE_BYTES;
         if !value_omitted {
             value = replica
-                .read(&id.value_key(&queue), Consistency::Stale)
+                .read(&id.value_key(&queue), Consistency::Stale.into())
                 .await?
                 .0
                 .map(|stored| stored.0);
         }
-        let state = replica.read(&id.state_key(&queue), Consistency::Stale).await?.0;
+        let state = replica.read(&id.state_key(&queue), Consistency::Stale.into()).await?.0;
         let state = state
             .filter(|stored| stored.1 == revision)
             .and_then(|stored| JobState::decode(integer(&stored.0)?));

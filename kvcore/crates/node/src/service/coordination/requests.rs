@@ -164,7 +164,7 @@ pub(in crate::service) async fn read_ttls(
     keys: Vec<Bytes>,
     wanted: Consistency,
 ) -> Result<executed::Result> {
-    let (view, _) = replica.read_view(&keys, wanted).await?;
+    let (view, _) = replica.read_view(&keys, wanted.into()).await?;
     check_absent(replica, &keys, wanted)?;
     let read = move || keys.iter().map(|key| view.expiry(key)).collect::<Result<Vec<_>>>();
     let found = service.host.reads.lookups.read(read).await?;

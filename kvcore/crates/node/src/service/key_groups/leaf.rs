@@ -80,7 +80,7 @@ async fn probe(service: &KvService, replica: &Arc<Replica>, rule: Colocation) ->
     let start = rule.prefix.clone();
     let end = prefix_end(&rule.prefix);
     let span = Span { start, end, reverse: false, largest: 0, pairs: 1, bytes: 0 };
-    let (view, _) = replica.read_view_for_page(&span, Consistency::Linearizable).await?;
+    let (view, _) = replica.read_view_for_page(&span, Consistency::Linearizable.into()).await?;
     if !service.host.reads.scans.read(move || view.page(&span)).await?.0.is_empty() {
         return Err(rule.invalid(match rule == Colocation::QUEUES {
             true => "queues need this prefix, and it has keys already; move or delete them, as docs/queues.md describes",

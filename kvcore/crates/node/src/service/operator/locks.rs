@@ -106,7 +106,7 @@ async fn read(
         pairs: MAX_ROWS,
         bytes: limits::PAGE_BYTES,
     };
-    let (view, _) = replica.read_view_for_page(&span, Consistency::Stale).await?;
+    let (view, _) = replica.read_view_for_page(&span, Consistency::Stale.into()).await?;
     let read = move || {
         let (pairs, more) = view.page(&span)?;
         let locks = pairs.into_iter().map(|pair| {

@@ -9,6 +9,7 @@ use kvcore_types::{Command, Layout, MemoryPermit, Owner, Result};
 
 use super::{coordinator, participant};
 use crate::context::KvService;
+use crate::service::cache;
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::service) async fn transact(
@@ -35,9 +36,11 @@ pub(in crate::service) async fn transact(
         _ => {
             let mut command = Command::try_from(execute)?;
             command.mutation = command.mutation.detached();
+            let read_keys = cache::keys_to_refill(service, layout, replica, &command.mutation);
             let outcome =
-                coordinator::commit(service, layout, replica, command, permit, timeout).await?;
-            let executed = convert::executed(outcome, service.cluster.state().epoch())?;
+                coordinator::commit(service, layout, replica, command, permit, timeout).await;
+            cache::refill(service, replica, &read_keys);
+            let executed = convert::executed(outcome?, service.cluster.state().epoch())?;
             return Ok(message::Executed { batches_ttls: true, ..executed });
         }
     };

@@ -51,8 +51,9 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read); `Unavailable` during a restore.
     pub async fn view_alone(&self) -> Result<Export> {
-        let (view, _) =
-            self.read_consistent(Consistency::Linearizable, &[], || self.engine.view()).await?;
+        let (view, _) = self
+            .read_consistent(Consistency::Linearizable.into(), &[], || self.engine.view())
+            .await?;
         self.check_restored().map(|()| self.export(view))
     }
 

@@ -227,6 +227,14 @@ impl Replica {
         )
     }
 
+    /// The expiry record of a key, as applied here; `None` if it is not in memory.
+    pub(in crate::partition) fn expiry_record_cached(&self, key: &[u8]) -> Result<Option<Record>> {
+        match self.sweeper.earliest.was_used() {
+            true => self.cached_record(key),
+            false => Ok(Some(Record::new())),
+        }
+    }
+
     /// The expiry records of keys, as applied here.
     pub(in crate::partition) async fn expiry_records(&self, of: &[Bytes]) -> Result<Vec<Record>> {
         match self.sweeper.earliest.was_used() {

@@ -84,7 +84,7 @@ impl Replica {
             let queued = Queued(&self.waiters, (key.clone(), priority));
             self.waiters
                 .change(|queues| queues.insert(queued.1.clone(), (command.clone(), sender)));
-            if self.read(key, Consistency::Stale).await?.0.is_some() {
+            if self.read(key, Consistency::Stale.into()).await?.0.is_some() {
                 let wait = wait.min(MAX_WAIT).min(timeout / 2);
                 if let Ok(Ok(outcome)) = tokio::time::timeout(wait, receiver).await {
                     return outcome.into_result();

@@ -13,7 +13,7 @@ use self_cell::self_cell;
 use super::options::{MIB, TOMBSTONES};
 use super::{Database, error, handle};
 use crate::engine::page::PageBuilder;
-use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Page, PageLimits, View, background};
+use crate::engine::{BULK_BYTES, BULK_ITEMS, Count, Family, Page, PageLimits, View, background};
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, super::Rocks>;
 
@@ -106,18 +106,72 @@ impl View for RocksView {
         reverse: bool,
         limits: PageLimits,
     ) -> Result<Option<Page>> {
-        let mut options = ReadOptions::default();
-        options.set_read_tier(ReadTier::BlockCache);
-        options.set_max_skippable_internal_keys(MAX_CACHED_SKIPS);
-        match self.iterate(options, family, range, reverse, limits)? {
-            Ok(page) => Ok(Some(page)),
-            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
-            Err(error) => Err(error::on_read(error)),
+        if_complete(self.iterate(cached(), family, range, reverse, limits)?)
+    }
+
+    fn count(&self, family: Family, range: Range<Vec<u8>>, limit: usize) -> Result<Count> {
+        // A page notices the tombstones that slow it.
+        if self.has_unflushed_tombstones()? {
+            return self.page(family, range, false, PageLimits::keys(limit)).map(Count::of);
         }
+        self.count_keys(ReadOptions::default(), family, range, limit)?.map_err(error::on_read)
+    }
+
+    fn count_cached(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        limit: usize,
+    ) -> Result<Option<Count>> {
+        if_complete(self.count_keys(cached(), family, range, limit)?)
+    }
+}
+
+/// Options for a read that neither waits for the disk nor skips many entries.
+fn cached() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(ReadTier::BlockCache);
+    options.set_max_skippable_internal_keys(MAX_CACHED_SKIPS);
+    options
+}
+
+/// `None` if a [`cached`] read has given up.
+fn if_complete<T>(read: Result<T, rocksdb::Error>) -> Result<Option<T>> {
+    match read {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
+        Err(error) => Err(error::on_read(error)),
     }
 }
 
 impl RocksView {
+    /// Counts without copying. The inner error is the iterator's.
+    fn count_keys(
+        &self,
+        mut options: ReadOptions,
+        family: Family,
+        range: Range<Vec<u8>>,
+        limit: usize,
+    ) -> Result<Result<Count, rocksdb::Error>> {
+        let mut count = Count::default();
+        if range.start >= range.end {
+            return Ok(Ok(count));
+        }
+        let handle = handle(self.snapshot.borrow_owner(), family)?;
+        options.set_iterate_upper_bound(range.end);
+        let mut pairs = self.snapshot.borrow_dependent().raw_iterator_cf_opt(handle, options);
+        pairs.seek(range.start);
+        while pairs.valid() {
+            count.keys += 1;
+            if count.keys >= limit {
+                count.last = pairs.key().map(Bytes::copy_from_slice);
+                break;
+            }
+            pairs.next();
+        }
+        Ok(pairs.status().map(|()| count))
+    }
+
     /// Reads a page. The inner error is the iterator's.
     fn iterate(
         &self,
