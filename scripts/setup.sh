@@ -65,6 +65,8 @@ missing_packages() {
     $for_tests || return 0
     have clang-tidy || printf 'clang-tidy\n'
     have shellcheck || printf 'shellcheck\n'
+    pkg-config --exists hiredis 2>/dev/null || printf 'libhiredis-dev\n'
+    pkg-config --exists sqlite3 2>/dev/null || printf 'libsqlite3-dev\n'
     have protoc || printf 'protobuf-compiler\n'
     have curl || printf 'curl\n'
     have openssl || printf 'openssl\n'

@@ -22,9 +22,9 @@ STEP_headline = $(COMPARE) --publish --headline --keys 1000000 --seconds 45 --wa
 STEP_failover = $(COMPARE) --publish --kills 10
 STEP_django = $(ON_DISK) .venv/bin/python tests/bench/django_caches.py
 STEP_celery = $(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py
-STEP_sqlite = $(ON_DISK) .venv/bin/python tests/bench/versus_sqlite.py
-bench-etcd: STEPS ?= table service headline failover django celery sqlite
-bench-etcd: build .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/benchmarks.md (30 minutes); STEPS=name repeats one step
+STEP_everyday = tests/bench/callers/build.sh; $(ON_DISK) .venv/bin/python tests/bench/everyday.py
+bench-etcd: STEPS ?= table service headline failover django celery everyday
+bench-etcd: build $(JAR) .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/benchmarks.md (35 minutes); STEPS=name repeats one step
 	@command -v valkey-server >/dev/null || { echo 'the published results need valkey-server in the PATH' >&2; exit 1; }
 	@$(foreach step,$(STEPS),$(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json; \
 		git rev-parse --short HEAD >dist/bench/$(step).commit;)
@@ -116,8 +116,8 @@ bench-regression: $(BINARY) .venv/.wheel ### compare the instructions and rates 
 	status=0; .venv/bin/python tests/bench/instructions.py $(BASELINE) $(BINARY) || status=$$?; \
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build)); exit $$status
 
-bench-sqlite: build ### compare synced puts from one Python thread with SQLite's (30 seconds)
-	$(STEP_sqlite)
+bench-everyday: build $(JAR) .venv/.bench-tools ### compare everyday calls from Python, Java and C with SQLite and Valkey (valkey-server on PATH; 6 minutes)
+	$(STEP_everyday)
 
 bench-local: build ### measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
 	.venv/bin/python tests/bench/local_store.py

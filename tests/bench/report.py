@@ -14,7 +14,7 @@ Record = dict[str, Any]
 
 END = "<!-- end of figures -->\n"
 ETCD_STEPS = ("headline", "table", "failover")
-STEPS = (*ETCD_STEPS, "service", "django", "celery", "sqlite")
+STEPS = (*ETCD_STEPS, "service", "django", "celery", "everyday")
 
 LOADS = {
     "puts": "Puts",
@@ -70,6 +70,15 @@ def rates_table(rates: Rates, others: tuple[str, ...]) -> str:
             cells += [number(rate[other]), ratio(rate["distkv"], rate[other])] if other in rate else ["", ""]
         rows.append(cells)
     return table(["Calls per second", "distkv", *(cell for other in others for cell in (other, "Ratio"))], rows)
+
+
+def everyday_table(rows: dict[str, dict[str, list[float]]]) -> str:
+    """The ratios of each call, in a column for each language."""
+    cells = [
+        [title, *(" / ".join(f"{it:.2g}" if it < 100 else f"{it:.0f}" for it in ratios) for ratios in row.values())]
+        for title, row in rows.items()
+    ]
+    return table(["Call, keys x value", *next(iter(rows.values()))], cells)
 
 
 def find(step: Record, **fields: object) -> Record:
@@ -142,7 +151,9 @@ def write(page: Path, steps: dict[str, Record], commit: str) -> None:
         "service": rates_table(steps["service"], ("Valkey", "etcd")),
         "workloads": workloads_table(steps["table"]),
         "sustained": sustained_table(steps["headline"], steps["failover"]["kills"]),
-        "directory": rates_table(steps["django"] | steps["celery"] | steps["sqlite"], ("Valkey", "SQLite")),
+        "directory": rates_table(steps["django"] | steps["celery"], ("Valkey", "SQLite")),
+        "everyday directory": everyday_table(steps["everyday"]["directory"]),
+        "everyday service": everyday_table(steps["everyday"]["service"]),
     }
     text = page.read_text()
     for name, block in blocks.items():
@@ -158,7 +169,9 @@ def write(page: Path, steps: dict[str, Record], commit: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("page", type=Path, help="the Markdown page to update")
-    parser.add_argument("results", type=Path, help=f"directory of {'.json, '.join(STEPS)}.json, and a .commit file for each")
+    parser.add_argument(
+        "results", type=Path, help=f"directory of {'.json, '.join(STEPS)}.json, and a .commit file for each"
+    )
     args = parser.parse_args()
     try:
         steps = {name: json.loads((args.results / f"{name}.json").read_text()) for name in STEPS}
