@@ -10,6 +10,7 @@
 //! | `c`, `cpp`, `c_result` | function | The name in C after `distkv_client_`, in C++, or of the output in C, if it differs |
 //! | `rust` | function | The method of `Admin` if its name differs, or `by_hand`, as for every call on data |
 //! | `kotlin_class` | function | The base class of `Client` that declares it |
+//! | `kotlin_direct` | function | Kotlin calls the method of `Direct.kt` instead of UniFFI's |
 //! | `swift` | argument | The label, if it differs |
 //! | `core` | record | The name of the core's struct, if it differs |
 //! | `by_hand` | record | The layers that have their own declaration |
@@ -93,6 +94,7 @@ fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWri
 /// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
 /// >>> db.count("user/"), db.count()
 /// (2, 3)
+#[kotlin_direct]
 #[rust = "by_hand"]
 fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 

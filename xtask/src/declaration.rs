@@ -25,6 +25,7 @@ pub struct Call {
     /// The method of `Admin`; `None` if the Rust crate has the call elsewhere.
     rust_name: Option<String>,
     kotlin_class: String,
+    kotlin_direct: bool,
     doc: String,
     doctest: Option<String>,
     /// The call of the core's method, with the converted arguments under their own names.
@@ -85,7 +86,8 @@ pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
 }
 
 fn call(item: &ItemFn, types: &Types) -> Result<Call> {
-    let known = ["core", "discardable", "c", "cpp", "rust", "c_result", "kotlin_class"];
+    let known =
+        ["core", "discardable", "c", "cpp", "rust", "c_result", "kotlin_class", "kotlin_direct"];
     let mut given = attributes(&item.attrs, &known)?;
     let doc =
         Some(doc(&item.attrs)).filter(|doc| !doc.is_empty()).ok_or("it needs a doc comment")?;
@@ -142,6 +144,7 @@ fn call(item: &ItemFn, types: &Types) -> Result<Call> {
         rust_name: Some(given.remove("rust").unwrap_or(name.clone()))
             .filter(|name| name != "by_hand"),
         kotlin_class: given.remove("kotlin_class").unwrap_or("Client".into()),
+        kotlin_direct: given.contains_key("kotlin_direct"),
         core: given.remove("core").unwrap_or(format!("{name}({})", names.join(", "))),
         doc: prose.unwrap_or(&doc).into(),
         doctest: doctest.map(|rest| format!(">>>{rest}")),

@@ -9,6 +9,7 @@ const UNSAFE: &[&str] = &[
     "bindings/c/src/handles.rs",
     "bindings/c/src/bytes.rs",
     "bindings/uniffi/src/direct/mod.rs",
+    "bindings/uniffi/src/direct/reads.rs",
     "bindings/uniffi/src/direct/transaction.rs",
     "kvcore/cli/src/child.rs",
     "kvcore/cli/src/malloc.rs",

@@ -1,10 +1,11 @@
-//! A fast path for `get`, `put` and transactions that bypasses uniffi.
+//! A fast path for reads, single writes and transactions that bypasses uniffi.
 //!
 //! uniffi passes structs, which cost microseconds each on the JVM, and polls a future, which Swift and Kotlin resume on
 //! another thread even if the result is ready at once. These C functions pass only numbers and arrays:
 //!
 //! ```text
 //! call = distkv_direct_get(client, key, .., answer)   or distkv_direct_put; a get often completes immediately
+//! distkv_direct_block(call, milliseconds, answer)     optional: waits on the calling thread
 //! distkv_direct_wait(call, callback, context)         otherwise: calls back once, on completion
 //! distkv_direct_answer(call, answer)                  fetches the result
 //! distkv_direct_end(call)                             always required; also cancels, like distkv_direct_cancel(call)
@@ -13,15 +14,16 @@
 //! `Direct.kt` and `direct.h` declare these functions by hand, so both packages check [`VERSION`] before the first call.
 #![allow(unsafe_code, reason = "dereferences pointers from the host language")]
 
+mod operation;
+mod reads;
 mod transaction;
 
 use std::sync::OnceLock;
 use std::{ptr, slice};
 
-use kvcore::api::{
-    self, Bytes, CallOptions, Consistency, Entry, Op, Prefer, Result, Revision, Transaction,
-};
+use kvcore::api::{self, Bytes, CallOptions, Consistency, Op, Prefer, Result};
 
+use self::operation::{IntoOutcome, Operation, Outcome};
 use crate::call::guard;
 use crate::client::ClientHandle;
 use crate::error::Failure;
@@ -40,16 +42,9 @@ pub extern "C" fn distkv_direct_version() -> i64 {
 
 /// A call in flight, and later its result. Thread-safe.
 pub struct Call {
-    op: Operation,
+    op: Box<dyn Operation>,
     /// Owns the buffer that the result points to.
     bytes: OnceLock<Bytes>,
-}
-
-enum Operation {
-    Get(Op<Option<Entry>>),
-    Put(Op<Revision>),
-    Read(Op<Option<Bytes>>),
-    Attempt(Op<Option<Transaction>>),
 }
 
 /// Turns a failure or panic at the start of an operation into its result.
@@ -113,35 +108,21 @@ impl Call {
     ///
     /// # Safety
     /// `answer` is writable.
-    unsafe fn begin(op: Operation, answer: *mut Answer) -> *mut Call {
-        let call = Box::new(Call { op, bytes: OnceLock::new() });
+    unsafe fn begin(op: Op<impl IntoOutcome>, answer: *mut Answer) -> *mut Call {
+        let call = Box::new(Call { op: Box::new(op), bytes: OnceLock::new() });
         // SAFETY: the caller guarantees that `answer` is writable.
         unsafe { answer.write(call.take_result()) };
         Box::into_raw(call)
     }
 
     fn take_result(&self) -> Answer {
-        let found = |entry: Entry| (entry.revision, entry.consistency.number().into(), entry.value);
-        let number = |number: u64| (number, 0, Bytes::new());
-        let result = match &self.op {
-            Operation::Get(op) => {
-                op.take().map(|result| result.map(|entry| entry.map(found).unwrap_or_default()))
-            }
-            Operation::Put(op) => op.take().map(|result| result.map(number)),
-            Operation::Read(op) => op
-                .take()
-                .map(|result| result.map(|found| found.map_or(number(0), |value| (1, 0, value)))),
-            Operation::Attempt(op) => op
-                .take()
-                .map(|result| result.map(|next| number(next.map_or(0, transaction::into_handle)))),
-        };
-        let (code, revision, consistency, bytes) = match result {
+        let (code, revision, consistency, bytes) = match self.op.outcome() {
             None => {
                 let bytes = ptr::null();
                 return Answer { code: -1, revision: 0, consistency: 0, bytes, length: 0 };
             }
-            Some(Ok((revision, consistency, value))) => {
-                (0, revision.cast_signed(), consistency, value)
+            Some(Ok(Outcome { number, consistency, bytes })) => {
+                (0, number.cast_signed(), consistency, bytes)
             }
             Some(Err(error)) => {
                 let failure = Failure::from(error);
@@ -152,15 +133,6 @@ impl Call {
         let length = to_i64(bytes.len());
         let bytes = bytes.as_ptr();
         Answer { code, revision, consistency, bytes, length }
-    }
-
-    fn cancel(&self) {
-        match &self.op {
-            Operation::Get(op) => op.cancel(),
-            Operation::Put(op) => op.cancel(),
-            Operation::Read(op) => op.cancel(),
-            Operation::Attempt(op) => op.cancel(),
-        }
     }
 }
 
@@ -202,7 +174,7 @@ pub unsafe extern "C" fn distkv_direct_get(
         Ok(client.get(key, options))
     };
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Get(start(get)), answer) }
+    unsafe { Call::begin(start(get), answer) }
 }
 
 /// As [`distkv_direct_get`], for a put without a fence.
@@ -240,7 +212,46 @@ pub unsafe extern "C" fn distkv_direct_put(
         ))
     };
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Put(start(put)), answer) }
+    unsafe { Call::begin(start(put), answer) }
+}
+
+/// As [`distkv_direct_put`], for a delete. The answer's revision is 1 if the key existed.
+///
+/// # Safety
+/// As for [`distkv_direct_get`]; `options` is readable.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn distkv_direct_delete(
+    client: *const ClientHandle,
+    key: *const u8,
+    length: i64,
+    options: *const PutOptions,
+    answer: *mut Answer,
+) -> *mut Call {
+    // SAFETY: the caller guarantees all arguments.
+    unsafe {
+        let op =
+            start(|| Ok((*client).client.delete(copy("key", key, length)?, (*options).call()?)));
+        Call::begin(op, answer)
+    }
+}
+
+/// Waits on the calling thread for at most this long, and then does what [`distkv_direct_answer`] does. That saves the
+/// wake-ups of a callback.
+///
+/// # Safety
+/// As for [`distkv_direct_answer`].
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn distkv_direct_block(
+    call: *const Call,
+    milliseconds: i64,
+    answer: *mut Answer,
+) {
+    // SAFETY: `call` has not been freed.
+    let call = unsafe { &*call };
+    // On a thread that must not wait, the call stays pending.
+    drop(guard(|| call.op.block(time("wait", milliseconds)?)));
+    // SAFETY: `answer` is writable.
+    unsafe { answer.write(call.take_result()) };
 }
 
 /// Calls `callback` once with `context`: immediately if the result is ready, otherwise later on a library thread. The
@@ -254,14 +265,8 @@ pub unsafe extern "C" fn distkv_direct_wait(
     callback: extern "C" fn(u64, i8),
     context: u64,
 ) {
-    let ready = move || callback(context, 0);
     // SAFETY: `call` has not been freed.
-    match unsafe { &(*call).op } {
-        Operation::Get(op) => op.on_ready(ready),
-        Operation::Put(op) => op.on_ready(ready),
-        Operation::Read(op) => op.on_ready(ready),
-        Operation::Attempt(op) => op.on_ready(ready),
-    }
+    unsafe { &*call }.op.call_back(callback, context);
 }
 
 /// Writes the result of a call to `answer`. The result can be taken only once.
@@ -281,7 +286,7 @@ pub unsafe extern "C" fn distkv_direct_answer(call: *const Call, answer: *mut An
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_cancel(call: *const Call) {
     // SAFETY: `call` has not been freed.
-    unsafe { &*call }.cancel();
+    unsafe { &*call }.op.cancel();
 }
 
 /// Frees a call, and cancels it if it is in flight.
@@ -291,5 +296,5 @@ pub unsafe extern "C" fn distkv_direct_cancel(call: *const Call) {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn distkv_direct_end(call: *mut Call) {
     // SAFETY: `call` came from `Box::into_raw` and has not been freed.
-    unsafe { Box::from_raw(call) }.cancel();
+    unsafe { Box::from_raw(call) }.op.cancel();
 }

@@ -1,17 +1,11 @@
 //! The usual steps of a transaction, for the JVM. Each returns a [`Call`]. An attempt is passed as uniffi's handle of it.
 
-use kvcore::api::{Op, Transaction};
-use uniffi::Handle;
+use kvcore::api::Op;
 
-use super::{Answer, Call, Operation, PutOptions, copy, start};
+use super::{Answer, Call, PutOptions, copy, start};
 use crate::call::guard;
 use crate::client::ClientHandle;
 use crate::transaction::TransactionHandle;
-
-/// A handle that the host owns, and frees through uniffi.
-pub(super) fn into_handle(attempt: Transaction) -> u64 {
-    Handle::from_arc(TransactionHandle::new(attempt)).as_raw()
-}
 
 /// Begins a transaction with the timeout of `options`. The answer's revision is the handle of its first attempt.
 ///
@@ -27,7 +21,7 @@ pub unsafe extern "C" fn distkv_direct_begin(
     let (client, options) = unsafe { (&(*client).client, &*options) };
     let op = start(|| Ok(Op::ready(Ok(Some(client.begin_transaction(options.call()?)?)))));
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Attempt(op), answer) }
+    unsafe { Call::begin(op, answer) }
 }
 
 /// Reads a key. The answer's revision is 1 if it exists.
@@ -44,7 +38,7 @@ pub unsafe extern "C" fn distkv_direct_read(
     // SAFETY: the caller guarantees all arguments.
     unsafe {
         let op = start(|| Ok((*attempt).0.get(copy("key", key, length)?)));
-        Call::begin(Operation::Read(op), answer)
+        Call::begin(op, answer)
     }
 }
 
@@ -73,10 +67,10 @@ pub unsafe extern "C" fn distkv_direct_write(
             )
         };
         attempt.0.put(key, value, attempt.convert_or_fail(options.expiry())?)?;
-        Ok(Op::ready(Ok(0)))
+        Ok(Op::ready(Ok(0_u64)))
     };
     // SAFETY: the caller guarantees that `answer` is writable.
-    unsafe { Call::begin(Operation::Put(start(write)), answer) }
+    unsafe { Call::begin(start(write), answer) }
 }
 
 /// Commits, or aborts if `commit` is 0. The answer's revision is the handle of the next attempt, or 0 if there is none.
@@ -92,7 +86,7 @@ pub unsafe extern "C" fn distkv_direct_finish(
     // SAFETY: the caller guarantees both pointers.
     unsafe {
         let op = start(|| Ok((*attempt).0.finish(commit != 0)));
-        Call::begin(Operation::Attempt(op), answer)
+        Call::begin(op, answer)
     }
 }
 

@@ -124,7 +124,7 @@ public class Client internal constructor(
 
     /** Deletes a key and returns whether it existed. With [ifRevision] it is conditional, as for [put]. */
     public suspend fun delete(key: ByteArray, ifRevision: Long? = null, timeout: Duration? = null): Boolean =
-        awaited { handle.delete(key, changing(timeout, ifRevision)) }
+        direct.delete(key, changing(timeout, ifRevision))
 
     /** The same for text. */
     public suspend fun delete(key: String, ifRevision: Long? = null, timeout: Duration? = null): Boolean =
@@ -247,11 +247,11 @@ public class Client internal constructor(
         val options =
             ScanOptions(prefix, start, end, reverse, keysOnly, limit, milliseconds, consistency, prefer, after)
         return flow {
-            native { handle.scan(options) }.use { scan ->
+            direct.scan(options).use { scan ->
                 while (true) {
-                    val page = awaited { scan.next() }
+                    val page = scan.next()
                     if (page.isEmpty()) break
-                    page.forEach { emit(Item(it.key, it.value, it.revision)) }
+                    page.forEach { emit(it) }
                 }
             }
         }
@@ -375,7 +375,7 @@ public class Client internal constructor(
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
     ): Long = awaited {
-        handle.count(prefix, reading(consistency, prefer, timeout))
+        direct.count(prefix, reading(consistency, prefer, timeout))
     }
 
     /** The same for text. */

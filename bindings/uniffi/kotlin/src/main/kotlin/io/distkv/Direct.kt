@@ -5,15 +5,21 @@ import com.sun.jna.Pointer
 import io.distkv.ffi.CallOptions
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.Expiry
+import io.distkv.ffi.ScanHandle
+import io.distkv.ffi.ScanOptions
 import io.distkv.ffi.TransactionHandle
 import io.distkv.ffi.UniffiRustFutureContinuationCallback
 import io.distkv.ffi.UniffiWithHandle
+import io.distkv.java.CallerThread
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import java.lang.ref.Reference
+import java.nio.ByteBuffer
+import java.nio.ByteOrder
+import kotlin.coroutines.ContinuationInterceptor
 
 /**
- * Gets, puts and transactions past the generated code, whose every call costs the JVM microseconds.
+ * Reads, single writes and transactions past the generated code, whose every call costs the JVM microseconds.
  * `bindings/uniffi/src/direct/` says what each function does; an answer is five numbers.
  */
 internal class Direct(private val client: ClientHandle) {
@@ -36,8 +42,40 @@ internal class Direct(private val client: ClientHandle) {
         }) { answer -> answer[1] }
     }
 
-    fun begin(options: CallOptions): Attempt =
-        call(client, { answer -> Functions.distkv_direct_begin(address, numbers(options, null), answer) }, {}) { Attempt(it[1]) }
+    suspend fun delete(key: ByteArray, options: CallOptions): Boolean = call(client, { answer ->
+        Functions.distkv_direct_delete(address, key, key.size.toLong(), numbers(options, null), answer)
+    }) { answer -> answer[1] != 0L }
+
+    suspend fun getMany(keys: List<ByteArray>, options: CallOptions): List<ByteArray?> = call(client, { answer ->
+        val packed = PackedKeys(keys)
+        Functions.distkv_direct_get_many(address, packed.bytes, packed.lengths, keys.size.toLong(), readNumbers(options), answer)
+    }) { answer -> list(answer) { nextBytes() } }
+
+    suspend fun count(prefix: ByteArray, options: CallOptions): Long = call(client, { answer ->
+        Functions.distkv_direct_count(address, prefix, prefix.size.toLong(), readNumbers(options), answer)
+    }) { answer -> answer[1] }
+
+    fun scan(options: ScanOptions): Pages = callAtOnce(client, { answer ->
+        val bounds = PackedKeys(listOf(options.prefix, options.start, options.end, options.after))
+        Functions.distkv_direct_scan(address, bounds.bytes, bounds.lengths, readNumbers(options), answer)
+    }) { answer -> Pages(answer[1]) }
+
+    /** An open scan. It must not be closed during a call. */
+    class Pages(private val address: Long) : AutoCloseable {
+        private val handle = ScanHandle(UniffiWithHandle, address)
+
+        /** Returns no items at the end. */
+        suspend fun next(): List<Item> =
+            call(handle, { answer -> Functions.distkv_direct_next_page(address, answer) }) { answer ->
+                list(answer) { Item(checkNotNull(nextBytes()), checkNotNull(nextBytes()), getLong()) }
+            }
+
+        override fun close() = handle.destroy()
+    }
+
+    fun begin(options: CallOptions): Attempt = callAtOnce(client, { answer ->
+        Functions.distkv_direct_begin(address, numbers(options, null), answer)
+    }) { answer -> Attempt(answer[1]) }
 
     /** One attempt of a transaction. Its other calls go through [handle]. */
     class Attempt(private val address: Long) {
@@ -48,9 +86,9 @@ internal class Direct(private val client: ClientHandle) {
                 if (answer[1] == 0L) null else bytes(answer)
             }
 
-        fun put(key: ByteArray, value: ByteArray, expiry: Expiry?): Unit = call(handle, { answer ->
+        fun put(key: ByteArray, value: ByteArray, expiry: Expiry?): Unit = callAtOnce(handle, { answer ->
             Functions.distkv_direct_write(address, key, key.size.toLong(), value, value.size.toLong(), numbers(null, expiry), answer)
-        }, {}) {}
+        }) {}
 
         /** Commits or aborts. Returns the next attempt after a conflict. */
         suspend fun finish(commit: Boolean): Attempt? =
@@ -91,6 +129,35 @@ internal class Direct(private val client: ClientHandle) {
             answer: LongArray,
         ): Long
 
+        external fun distkv_direct_delete(client: Long, key: ByteArray, length: Long, options: LongArray, answer: LongArray): Long
+
+        external fun distkv_direct_get_many(
+            client: Long,
+            keys: ByteArray,
+            lengths: LongArray,
+            count: Long,
+            options: LongArray,
+            answer: LongArray,
+        ): Long
+
+        external fun distkv_direct_count(
+            client: Long,
+            prefix: ByteArray,
+            length: Long,
+            options: LongArray,
+            answer: LongArray,
+        ): Long
+
+        external fun distkv_direct_scan(
+            client: Long,
+            bounds: ByteArray,
+            lengths: LongArray,
+            options: LongArray,
+            answer: LongArray,
+        ): Long
+
+        external fun distkv_direct_next_page(scan: Long, answer: LongArray): Long
+
         external fun distkv_direct_begin(client: Long, options: LongArray, answer: LongArray): Long
 
         external fun distkv_direct_read(attempt: Long, key: ByteArray, length: Long, answer: LongArray): Long
@@ -109,6 +176,8 @@ internal class Direct(private val client: ClientHandle) {
 
         external fun distkv_direct_discard(attempt: Long)
 
+        external fun distkv_direct_block(call: Long, milliseconds: Long, answer: LongArray)
+
         external fun distkv_direct_wait(call: Long, callback: UniffiRustFutureContinuationCallback, context: Long)
 
         external fun distkv_direct_answer(call: Long, answer: LongArray)
@@ -121,6 +190,9 @@ internal class Direct(private val client: ClientHandle) {
         const val VERSION = 1L
 
         private const val UNDER_WAY = -1L
+
+        /** How long a blocking Java call waits in native code, where it cannot notice an interrupt. */
+        private const val NATIVE_WAIT_MS = 10L
 
         /** The version of those that the library has. */
         fun version(): Long = Functions.distkv_direct_version()
@@ -142,21 +214,33 @@ internal class Direct(private val client: ClientHandle) {
 
         private suspend inline fun <T> call(owner: Any, start: (LongArray) -> Long, result: (LongArray) -> T): T {
             currentCoroutineContext().ensureActive()
-            return call(owner, start, { call ->
-                awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(call, callback, data) } }
-            }, result)
+            return call(owner, start, { call, answer -> await(call, answer) }, result)
         }
 
-        /** [owner] keeps the address valid that [start] passes. [wait] is called only if the result is not ready at once. */
-        private inline fun <T> call(owner: Any, start: (LongArray) -> Long, wait: (Long) -> Unit, result: (LongArray) -> T): T {
+        private inline fun <T> callAtOnce(owner: Any, start: (LongArray) -> Long, result: (LongArray) -> T): T =
+            call(owner, start, { _, _ -> }, result)
+
+        private suspend fun await(call: Long, answer: LongArray) {
+            if ((currentCoroutineContext()[ContinuationInterceptor] as? CallerThread)?.mayBlock == true) {
+                Functions.distkv_direct_block(call, NATIVE_WAIT_MS, answer)
+                if (answer[0] != UNDER_WAY) return
+            }
+            awaited { awaitNative { callback, data -> Functions.distkv_direct_wait(call, callback, data) } }
+            Functions.distkv_direct_answer(call, answer)
+        }
+
+        /** [owner] keeps the address valid that [start] passes. [wait] fills in the answer if that is not ready at once. */
+        private inline fun <T> call(
+            owner: Any,
+            start: (LongArray) -> Long,
+            wait: (Long, LongArray) -> Unit,
+            result: (LongArray) -> T,
+        ): T {
             val answer = LongArray(5)
             val call = start(answer)
             Reference.reachabilityFence(owner)
             try {
-                if (answer[0] == UNDER_WAY) {
-                    wait(call)
-                    Functions.distkv_direct_answer(call, answer)
-                }
+                if (answer[0] == UNDER_WAY) wait(call, answer)
                 if (answer[0] == 0L) return result(answer)
                 throw DistkvException.of(answer[0].toInt(), bytes(answer).decodeToString(), answer[1].takeIf { it >= 0 })
             } finally {
@@ -165,5 +249,11 @@ internal class Direct(private val client: ClientHandle) {
         }
 
         private fun bytes(answer: LongArray): ByteArray = Pointer(answer[3]).getByteArray(0, answer[4].toInt())
+
+        private inline fun <T> list(answer: LongArray, element: ByteBuffer.() -> T): List<T> {
+            if (answer[1] == 0L) return emptyList()
+            val buffer = Pointer(answer[3]).getByteBuffer(0, answer[4]).order(ByteOrder.BIG_ENDIAN)
+            return List(answer[1].toInt()) { buffer.element() }
+        }
     }
 }

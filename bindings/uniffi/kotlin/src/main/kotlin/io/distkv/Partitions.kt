@@ -76,10 +76,9 @@ public sealed class Partitions : Backups() {
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
     ): List<ByteArray?> {
-        val answers = awaited {
-            val options = reading(consistency, prefer, timeout)
-            if (byPartition) handle.getManyByPartition(keys.toList(), options) else handle.getMany(keys.toList(), options)
-        }
+        val options = reading(consistency, prefer, timeout)
+        if (!byPartition) return direct.getMany(keys.toList(), options)
+        val answers = awaited { handle.getManyByPartition(keys.toList(), options) }
         return all(answers) { answer ->
             when (answer) {
                 is Read.Found -> answer.entry.value

@@ -85,6 +85,21 @@ class ClientTest {
     }
 
     @Test
+    fun `reads of many keys tell empty from absent and refuse bad keys`(): Unit = runBlocking {
+        val large = "v".repeat(70_000)
+        val revisions = db.putMany(listOf("listed/empty" to "", "listed/large" to large))
+        val keys = listOf("listed/large", "listed/absent", "listed/empty", "listed/large")
+        assertEquals(listOf(large, null, "", large), db.getMany(keys).map { it?.decodeToString() })
+        assertEquals(emptyList<ByteArray?>(), db.getMany(emptyList<ByteArray>()))
+        assertEquals(revisions, db.scan("listed/").map { it.revision }.toList())
+        assertThrows<DistkvException.InvalidArgument> { db.getMany(listOf("listed/empty", "")) }
+        val oversized = ByteArray(1 shl 20)
+        for (count in listOf(1, 3000)) {
+            assertThrows<DistkvException.TooLarge> { db.getMany(List(count) { oversized }) }
+        }
+    }
+
+    @Test
     fun `a condition that does not hold changes nothing and tells the revision`() = runBlocking {
         val key = "condition".bytes()
         val revision = db.put(key, "1".bytes(), ifAbsent = true)

@@ -132,8 +132,8 @@ class FullHeapTest {
             // An interrupt ends it in the same way as an error.
             val first = cleaner()!!.apply { interrupt() }
             first.join()
-            // JNA starts it at an allocation, which a delete makes and a put does not.
-            while (cleaner() == null) db.delete("key")
+            // JNA starts it at an allocation, which an increment makes and a put does not.
+            while (cleaner() == null) db.increment("key")
             assertNotSame(first, cleaner())
         }
     }

@@ -7,6 +7,7 @@ import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineDispatcher
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
+import java.lang.reflect.Method
 import java.util.concurrent.ConcurrentLinkedQueue
 import java.util.concurrent.locks.LockSupport
 import kotlin.coroutines.Continuation
@@ -40,9 +41,15 @@ internal fun failIfInterrupted() {
 private fun interruption(): Throwable =
     DistkvException.Cancelled("the call was cancelled because its thread was interrupted").initCause(InterruptedException())
 
+/** `Thread.isVirtual`, which Java 17 lacks. */
+private val isVirtual: Method? = runCatching { Thread::class.java.getMethod("isVirtual") }.getOrNull()
+
 /** The event loop of one blocking call. `runBlocking` would discard a result, such as a lock, that races with an interrupt. */
 internal class CallerThread(private var maxWaitNs: Long? = null) : CoroutineDispatcher() {
     private val thread = Thread.currentThread()
+
+    /** A virtual thread that waits in native code would keep its carrier from running others. */
+    val mayBlock: Boolean get() = isVirtual?.invoke(thread) != true
 
     /** Holds at most one task per coroutine of the call. A blocking queue may fail to wake the thread if the heap is full. */
     private val tasks = ConcurrentLinkedQueue<Runnable>()

@@ -1,12 +1,10 @@
 package io.distkv.java
 
 import io.distkv.Client
+import io.distkv.Direct
 import io.distkv.DistkvException
 import io.distkv.Item
-import io.distkv.ffi.ScanHandle
 import io.distkv.milliseconds
-import io.distkv.native
-import io.distkv.unlessCancelled
 import java.lang.ref.WeakReference
 import java.util.function.Consumer
 import java.util.stream.Stream
@@ -28,7 +26,7 @@ internal class Scan(private val client: Client, prefix: ByteArray, options: Scan
     private val reference = WeakReference(this)
 
     // Guarded by `idle`.
-    private var idleHandle: ScanHandle? = null
+    private var idleHandle: Direct.Pages? = null
     private var closed = false
 
     /** Whether it keeps native buffers until its next page. */
@@ -39,31 +37,31 @@ internal class Scan(private val client: Client, prefix: ByteArray, options: Scan
         keep(open())
     }
 
-    private fun open(): ScanHandle = native { client.handle.scan(range) }
+    private fun open(): Direct.Pages = client.direct.scan(range)
 
-    private fun take(): ScanHandle? = synchronized(idle) {
+    private fun take(): Direct.Pages? = synchronized(idle) {
         idle.remove(reference)
         idleHandle.also { idleHandle = null }
     }
 
-    private fun keep(handle: ScanHandle) {
+    private fun keep(handle: Direct.Pages) {
         val surplus = synchronized(idle) {
             if (closed) return@synchronized handle
             idleHandle = handle
             idle.addLast(reference)
             if (idle.size > MAX_IDLE) idle.removeFirst().get()?.take() else null
         }
-        surplus?.destroy()
+        surplus?.close()
     }
 
     /** Returns `null` at the end. */
     private suspend fun nextPage(): List<Item>? {
         val handle = take() ?: open()
         try {
-            val page = unlessCancelled { handle.next() }
+            val page = handle.next()
             val last = page.lastOrNull()?.key ?: return null
             range = range.copy(after = last.clone(), limit = range.limit?.minus(page.size))
-            return page.map { Item(it.key, it.value, it.revision) }
+            return page
         } finally {
             keep(handle)
         }
@@ -98,7 +96,7 @@ internal class Scan(private val client: Client, prefix: ByteArray, options: Scan
 
     override fun close() {
         synchronized(idle) { closed = true }
-        take()?.destroy()
+        take()?.close()
     }
 
     companion object {

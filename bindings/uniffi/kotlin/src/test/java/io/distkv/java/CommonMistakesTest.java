@@ -12,6 +12,7 @@ import org.junit.jupiter.api.Test;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** Ignored futures, byte arrays in collections, and scans that have ended. */
 class CommonMistakesTest extends NodeFixture {
@@ -27,22 +28,19 @@ class CommonMistakesTest extends NodeFixture {
 
     @Test
     void aReadThatNobodyAwaitedPreventsTheCommit() {
-        int refused = 0;
-        // A read may end in time, and then the transaction commits.
-        for (int n = 0; n < 30; n++) {
-            String key = "unawaited/" + n;
-            try {
-                db.runTransaction(
-                        tx -> {
-                            tx.put(key, "v");
-                            tx.getAsync("other");
-                        });
-            } catch (DistkvException.InvalidArgument error) {
-                refused++;
-            }
+        DistkvClient remote;
+        // Without its node, the read cannot end in time, and a commit would be Unavailable.
+        try (var stopped = DistkvNode.start(new NodeOptions().partitions(1))) {
+            remote = DistkvClient.connect(stopped.getAddress());
         }
-        assertTrue(refused > 0);
-        assertEquals(30L - refused, db.count("unawaited/"));
+        Consumer<DistkvTransaction> body =
+                tx -> {
+                    tx.put("unawaited", "v");
+                    tx.getAsync("other");
+                };
+        try (remote) {
+            assertThrows(DistkvException.InvalidArgument.class, () -> remote.runTransaction(body));
+        }
     }
 
     @Test
