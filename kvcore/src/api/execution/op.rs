@@ -48,7 +48,7 @@ enum Work {
     Immediate,
     Task(AbortHandle),
     /// The thread that waits for it, or else a task.
-    Driven(Arc<Driven>),
+    Driven(Arc<Driven>, futures::future::AbortHandle),
     /// A request shared with other operations, on this runtime.
     Batched(Handle),
 }
@@ -182,7 +182,7 @@ impl<T: Send + 'static> Op<T> {
     fn state_within(&self, timeout: Duration) -> Result<MutexGuard<'_, State<T>>> {
         may_wait()?;
         let deadline = Instant::now() + timeout.min(MAX_WAIT);
-        if let Work::Driven(driven) = &self.work {
+        if let Work::Driven(driven, _) = &self.work {
             driven.run_until(Some(deadline));
         }
         let mut state = self.shared.state.lock();
@@ -218,7 +218,7 @@ impl<T: Send + 'static> Op<T> {
 
     /// Runs the callback now if the operation is complete, and otherwise stores `wrap(callback)`.
     fn set_callback(&self, callback: Callback, wrap: impl FnOnce(Callback) -> Callback) {
-        if let Work::Driven(driven) = &self.work {
+        if let Work::Driven(driven, _) = &self.work {
             driven.leave_to_runtime();
         }
         let mut state = self.shared.state.lock();
@@ -249,7 +249,7 @@ impl<T: Send + 'static> Op<T> {
         match &self.work {
             Work::Done | Work::Immediate => {}
             Work::Task(task) => task.abort(),
-            Work::Driven(driven) => driven.cancel(),
+            Work::Driven(_, work) => work.abort(),
             Work::Batched(_) if self.is_ready() => {}
             Work::Batched(runtime) => {
                 let shared = self.shared.clone();

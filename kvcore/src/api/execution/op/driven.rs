@@ -8,7 +8,7 @@ use std::task::{Context, Wake, Waker};
 use std::time::Instant;
 
 use futures::FutureExt;
-use futures::future::{AbortHandle, BoxFuture, abortable};
+use futures::future::{BoxFuture, abortable};
 use kvcore_types::{Condvar, Result};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
@@ -20,7 +20,6 @@ use crate::api::process::stack;
 pub(super) struct Driven {
     state: Mutex<State>,
     woken: Condvar,
-    abort: AbortHandle,
     handle: Handle,
     /// Kept alive during a poll, because its timers panic after a shutdown.
     runtime: Weak<Runtime>,
@@ -48,12 +47,12 @@ impl<T: Send + 'static> Op<T> {
         let driven = Arc::new(Driven {
             state: Mutex::new(State { work, is_woken: true, has_driver: false, needs_task: false }),
             woken: Condvar::default(),
-            abort,
             handle: runtime.handle().clone(),
             runtime: Arc::downgrade(runtime),
         });
         driven.run_until(None);
-        Op::new(shared, Work::Driven(driven))
+        // The abort handle keeps the last waker, so inside `Driven` it would form a cycle and leak.
+        Op::new(shared, Work::Driven(driven, abort))
     }
 }
 
@@ -105,10 +104,6 @@ impl Driven {
     pub(super) fn leave_to_runtime(&self) {
         self.state.lock().needs_task = true;
     }
-
-    pub(super) fn cancel(&self) {
-        self.abort.abort();
-    }
 }
 
 impl Wake for Driven {
@@ -145,7 +140,7 @@ mod tests {
     fn the_waiting_thread_finishes_it() {
         let runtime = Runtime::start("distkv-test", 1).unwrap();
         let (op, signal) = pending(&runtime);
-        let Work::Driven(driven) = &op.work else { panic!("it has a task") };
+        let Work::Driven(driven, _) = &op.work else { panic!("it has a task") };
         let driven = driven.clone();
         let signaller = thread::spawn(move || {
             while !driven.state.lock().has_driver {
