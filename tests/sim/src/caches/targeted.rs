@@ -123,7 +123,15 @@ impl Cluster<'_> {
                 thread::sleep(2 * OUTAGE);
             }
             Event::DeposedLeader => {
-                let leads = |nth: &&usize| placed.leader == Some(self.id(**nth).to_string());
+                // The election that the previous event has caused may still be running.
+                let mut leader = placed.leader.clone();
+                if leader.is_none() {
+                    wait_until(RECOVERY_TIMEOUT, "no leader is elected", || {
+                        leader = self.leader_of(root);
+                        leader.is_some()
+                    })?;
+                }
+                let leads = |nth: &&usize| leader == Some(self.id(**nth).to_string());
                 let leader = *replicas.iter().find(leads).ok_or("no leader")?;
                 let follower = *replicas.iter().find(|nth| !leads(nth)).ok_or("no follower")?;
                 let follower = (HOSTS[follower], self.slots[follower].node().unwrap());
@@ -169,6 +177,11 @@ impl Cluster<'_> {
         }
         thread::sleep(OUTAGE / 2);
         Ok(())
+    }
+
+    fn leader_of(&self, root: usize) -> Option<String> {
+        let scaling = self.admin.scaling(CallOptions::default()).wait().ok()?;
+        scaling.partitions.into_iter().find(|placed| usize::from(placed.partition) == root)?.leader
     }
 
     fn id(&self, nth: usize) -> NodeId {
