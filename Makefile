@@ -404,8 +404,8 @@ fix: setup generate ## format the code and regenerate the bindings
 	scripts/version.sh
 	cargo fmt --all
 
-reference: setup ### regenerate docs/cli.md from the --help text
-	$(COPY) WRITE_REFERENCE=1 $(TESTS) --tests --quiet the_reference; cp "$$SOURCE_COPY/docs/cli.md" docs/
+reference: setup ### regenerate docs/reference/cli.md from the --help text
+	$(COPY) WRITE_REFERENCE=1 $(TESTS) --tests --quiet the_reference; cp "$$SOURCE_COPY/docs/reference/cli.md" docs/reference/
 
 generate: setup .venv/.tools ### regenerate the bindings from bindings/api.rs, and the C header and its reference
 	$(ENV) cargo run --quiet --locked -p xtask

@@ -32,8 +32,10 @@ cp "$root/Cargo.lock" .
 cargo add --quiet distkv --no-default-features --features serde --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)"
 cargo add --quiet tokio --features macros,rt-multi-thread,signal
 printf '\n[features]\ndefault = ["distkv/default"]\n' >>Cargo.toml
-# All of the guide's examples compile, and its quick start runs.
+# The guide's quick start is the program, and a test calls its other examples.
 awk 'BEGIN { print "#![allow(dead_code)]" } /^```$/ { on = 0 } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
+printf '#[cfg(test)]\nmod examples;\n' >>src/main.rs
+cp "$root/tests/docs/callers/examples.rs" src
 cp -r "$root/bindings/rust/examples" .
 mkdir .cargo
 cargo vendor >config.toml 2>vendor.log || fail "$(cat vendor.log)"
@@ -42,6 +44,7 @@ mv config.toml .cargo/
 export CARGO_HOME=$work/empty
 cargo build --quiet --frozen
 "$root/scripts/test-quick-start.sh" "$CARGO_TARGET_DIR/debug/quickstart"
+cargo test --quiet --frozen --bin quickstart
 echo 'ok      vendored build'
 
 cargo build --quiet --frozen --example abrupt_exit

@@ -40,4 +40,8 @@ mkdir "$work/my shop"
 cp -r $room/first/Sources "$work/my shop"
 sed "s|path: \"../distkv\"|url: \"file://$work/distkv\", from: \"1.0.0\"|" $room/first/Package.swift >"$work/my shop/Package.swift"
 check "$work/my shop"
-echo 'test-swift: the program of docs/swift.md does what it says'
+
+cp tests/docs/callers/main.swift $room/first/Sources/first
+scripts/swift.sh swift build --package-path $room/first --scratch-path $room/first/.build
+scripts/swift.sh $room/first/.build/debug/first
+echo 'test-swift: the programs of docs/swift.md do what they say'

@@ -55,7 +55,7 @@ test-python: build ### the Python tests
 test-operations: build ### reproduce incidents on real processes and follow the runbook; test revocation and the other credentials
 	$(PYTEST) --numprocesses=$(THREADS) tests/operations
 
-test-docs: build .venv/.docs-tools ### follow the tutorial and the production checklist, and build the site and check its links
+test-docs: build .venv/.docs-tools ### follow the guides that are walkthroughs, and build the site and check its links
 	$(PYTEST) --numprocesses=2 --dist=loadfile tests/docs
 
 test-c: build ### the C and C++ tests

@@ -90,6 +90,7 @@ spec:
             - gunicorn
             - --bind=0.0.0.0:8000
             - --workers=4
+            - --preload # connects before the workers start, because gunicorn would kill one that waits 30 s for its peers
             - --graceful-timeout=30 # above drain_timeout: without the hook, SIGTERM starts the drain
             - --no-control-socket # the home directory is read-only
             - shop:app
@@ -101,7 +102,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: spec.nodeName}
             # cluster_name keeps out the pods of other services and namespaces. zone spreads replicas over machines.
-            - name: LOCATION
+            - name: STORE_URL
               value: "distkv:///var/lib/distkv/data?cluster_name=shop.$(NAMESPACE)&zone=$(NODE_NAME)\
                 &peers=shop-peers.$(NAMESPACE).svc:7400&drain_timeout=25s\
                 &secret_file=/run/secrets/shop&archive=/var/backups/distkv/archive"

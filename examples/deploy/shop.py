@@ -3,17 +3,15 @@
 import os
 from wsgiref.types import StartResponse, WSGIEnvironment
 
-from distkv.contrib.cachelib import Cache
+import distkv
 
 # This starts the node. The preStop hook or SIGTERM drains it.
-cache = Cache(os.environ["LOCATION"], default_timeout=0)
+db = distkv.connect(os.environ["STORE_URL"])
 
 
 def app(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
     """Answers with the number of this visit."""
-    if environ["PATH_INFO"] == "/started":
-        start_response("200 OK", [])
-        return []
-    visits = cache.inc("visits")
     start_response("200 OK", [("Content-Type", "text/plain")])
-    return [f"{visits}\n".encode()]
+    if environ["PATH_INFO"] == "/started":  # for the startup probe
+        return []
+    return [f"{db.increment('visits')}\n".encode()]

@@ -1,4 +1,4 @@
-/// The claimed jobs of queues. docs/queues.md has their semantics.
+/// The claimed jobs of queues. docs/reference/queues.md has their semantics.
 
 #ifndef DISTKV_JOB_HPP
 #define DISTKV_JOB_HPP

@@ -1,4 +1,4 @@
-/// Builds keys from parts, and takes them apart. docs/keys.md has an example.
+/// Builds keys from parts, and takes them apart. docs/reference/keys.md has an example.
 
 #ifndef DISTKV_KEY_HPP
 #define DISTKV_KEY_HPP

@@ -1,4 +1,4 @@
-/// Reads of any number of keys at one instant. docs/transactions.md has their semantics.
+/// Reads of any number of keys at one instant. docs/reference/transactions.md has their semantics.
 
 #ifndef DISTKV_SNAPSHOT_HPP
 #define DISTKV_SNAPSHOT_HPP

@@ -1,4 +1,4 @@
-/// Transactions and one-shot atomic commits. docs/transactions.md has their semantics and limits.
+/// Transactions and one-shot atomic commits. docs/reference/transactions.md has their semantics and limits.
 
 #ifndef DISTKV_TRANSACTION_HPP
 #define DISTKV_TRANSACTION_HPP

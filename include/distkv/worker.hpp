@@ -1,4 +1,4 @@
-/// What queue::work and client::work need. docs/queues.md describes the worker.
+/// What queue::work and client::work need. docs/reference/queues.md describes the worker.
 
 #ifndef DISTKV_WORKER_HPP
 #define DISTKV_WORKER_HPP

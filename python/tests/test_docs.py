@@ -57,24 +57,17 @@ def test_all_that_is_offered_is_documented() -> None:
     assert not [name for name, text in DOCUMENTED.items() if not text]
 
 
-@pytest.mark.parametrize(
-    "page",
-    [
-        "python/README.md",
-        "docs/README.md",
-        "docs/basics.md",
-        "docs/etcd-redis.md",
-        "docs/python.md",
-        "docs/transactions.md",
-        "docs/keys.md",
-        "docs/modelling.md",
-        "docs/queues.md",
-        "docs/frameworks.md",
-        "docs/celery.md",
-        "docs/coordination.md",
-        "docs/shared-stores.md",
-    ],
-)
+# The programs of these pages need a shell or a server, so tests/docs runs them.
+ELSEWHERE = {"tutorial.md", "operations.md", "embedding.md"}
+PAGES = [
+    str(page.relative_to(REPOSITORY))
+    for pattern in ("python/README.md", "docs/*.md", "docs/reference/*.md")
+    for page in sorted(REPOSITORY.glob(pattern))
+    if "```python" in page.read_text() and page.name not in ELSEWHERE
+]
+
+
+@pytest.mark.parametrize("page", PAGES)
 def test_the_programs_of(page: str, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are one program, from top to bottom. What stands behind `print(..)  #` is printed, in that order."""
     monkeypatch.chdir(tmp_path)

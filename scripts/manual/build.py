@@ -23,13 +23,14 @@ def add_references(root: Path, source: Path) -> None:
     for language in REFERENCES:
         (source / f"api/{language}.md").write_text(reference(root, language))
     entries = [
-        "Python API reference <api/python/distkv/index>",
-        "api/rust",
+        "Python API reference </api/python/distkv/index>",
+        "/api/rust",
         "c-reference",
-        *(f"api/{name}" for name in REFERENCES),
+        *(f"/api/{name}" for name in REFERENCES),
     ]
-    title, rest = (source / "api.md").read_text().split("\n", 1)
-    (source / "api.md").write_text(f"{title}\n{toctree(entries, ':maxdepth: 1')}{rest}")
+    index = source / "reference/api.md"
+    title, rest = index.read_text().split("\n", 1)
+    index.write_text(f"{title}\n{toctree(entries, ':maxdepth: 1')}{rest}")
 
 
 def build(root: Path, out: Path, with_references: bool = True) -> int:

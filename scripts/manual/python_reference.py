@@ -40,9 +40,9 @@ def list_parameters(_app: Sphinx, _what: str, _name: str, _object: object, _opti
 def add_context(app: Sphinx, what: str, name: str, _object: object, _options: object, lines: list[str]) -> None:
     """Adds what the package computes when it is imported, and the aliases that its signatures use."""
     if what == "exception":
-        lines += ["", "See :doc:`/errors` for each kind's `code`, `retryable` and `maybe_applied`.", ""]
+        lines += ["", "See :doc:`/reference/errors` for each kind's `code`, `retryable` and `maybe_applied`.", ""]
     elif name in {"Node", "open", "connect"}:
-        lines += ["", "The keywords of `settings` are in :doc:`/configuration`, with `_` for `-`.", ""]
+        lines += ["", "The keywords of `settings` are in :doc:`/reference/configuration`, with `_` for `-`.", ""]
     elif name == "distkv":
         source = "".join(Path(app.config.autoapi_dirs[0], file).read_text() for file in ("_types.py", "_native.pyi"))
         aliases = re.findall(r"(\w+): TypeAlias = (.*)", source)

@@ -2,4 +2,4 @@
 
 /** @param {[string, string, string, string | null, number]} result */
 Reflect.get(globalThis, "Scorer").score = ([page, , , , score]) =>
-  /^(adr\/|api\/|repository\/|c-reference|cli$)/.test(page) ? score / 4 : score;
+  /^(adr\/|api\/|repository\/|internals\/|reference\/(c-reference|cli)$)/.test(page) ? score / 4 : score;

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from instances import until
 
-MANUAL = Path(__file__).parents[2] / "docs/archive.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/archive.md"
 AZURE_VERSION = "2023-11-03"
 
 Variables = dict[str, str]

@@ -24,11 +24,11 @@ STEP_django = $(ON_DISK) .venv/bin/python tests/bench/django_caches.py
 STEP_celery = $(ON_DISK) .venv/bin/python tests/bench/celery_brokers.py
 STEP_everyday = tests/bench/callers/build.sh; $(ON_DISK) .venv/bin/python tests/bench/everyday.py
 bench-etcd: STEPS ?= table service headline failover django celery everyday
-bench-etcd: build $(JAR) .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/benchmarks.md (35 minutes); STEPS=name repeats one step
+bench-etcd: build $(JAR) .venv/.bench-tools ### the default: compare with etcd 3.6 or newer (ETCD_BIN or PATH), Valkey and SQLite, and write docs/reference/benchmarks.md (35 minutes); STEPS=name repeats one step
 	@command -v valkey-server >/dev/null || { echo 'the published results need valkey-server in the PATH' >&2; exit 1; }
 	@$(foreach step,$(STEPS),$(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json; \
 		git rev-parse --short HEAD >dist/bench/$(step).commit;)
-	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
+	.venv/bin/python tests/bench/report.py docs/reference/benchmarks.md dist/bench
 
 bench-quick: $(BINARY) ### a short comparison that publishes nothing (3 minutes); the last line has the main ratios
 	@$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256

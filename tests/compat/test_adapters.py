@@ -51,7 +51,7 @@ def redate(backup: Path) -> None:
     """Gives a backup the current date. A restore counts its age, and the fixtures have TTLs as short as a day."""
     distkv.verify_backup(backup)
     now = b'"created_ms":%d' % (time.time_ns() // 1_000_000)
-    # The date keeps its length. docs/format.md describes the frames and their checksums.
+    # The date keeps its length. docs/internals/format.md describes the frames and their checksums.
     data, count = re.subn(rb'"created_ms":\d{13}', now, backup.read_bytes(), count=1)
     assert count == 1
     output, frames = data[:16], data[16:]

@@ -88,6 +88,13 @@ def assert_runs_as_documented(example: Example, address: str) -> None:
         assert stored.splitlines() == [value], name
 
 
+def test_the_commands_of_the_guide(address: str) -> None:
+    blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/grpc.md").read_text(), re.MULTILINE | re.DOTALL)
+    keys, queues = (run(*BASH, block.replace(README_ADDRESS, address)) for block in blocks)
+    assert encode(b"apple") in keys
+    assert encode(b"hi") in queues
+
+
 def test_go_example(go_example: Example, address: str) -> None:
     assert run("gofmt", "-d", "main.go", cwd=go_example.directory) == ""
     run("go", "vet", "./...", cwd=go_example.directory, timeout=BUILD_TIMEOUT)

@@ -51,8 +51,8 @@ def command_of(container):
 
 
 def location_of(container, namespace="test"):
-    """Returns the directory and the settings in a container's LOCATION."""
-    url = urlsplit(environment_of(container, namespace)["LOCATION"])
+    """Returns the directory and the settings in a container's STORE_URL."""
+    url = urlsplit(environment_of(container, namespace)["STORE_URL"])
     assert (url.scheme, url.netloc) == ("distkv", "")
     return url.path, dict(parse_qsl(url.query, strict_parsing=True))
 
@@ -204,7 +204,7 @@ def test_the_deployments_command_forms_a_cluster(examples, embedded, job, cluste
             f"{name}={local[text] if re.search('[:/]', text) else text}" for name, text in settings.items()
         )
         query += f"&listen={node.address}&http_listen={node.http.address}"  # the pods share one machine
-        environment = {"LOCATION": f"distkv://{node.directory}?{query}&disk_reserve=0"}
+        environment = {"STORE_URL": f"distkv://{node.directory}?{query}&disk_reserve=0"}
         command = [re.sub(r"(?<=--bind=).*", lambda match: local[match[0]], word) for word in container["command"]]
         node.process = node.cleanup.enter_context(spawn(sys.executable, "-Bm", *command, env=environment, cwd=examples))
         wait_until(lambda: node.process.poll() is not None or node.http.status(ready["path"]), "the node's start")
@@ -258,7 +258,7 @@ def test_the_deployment_is_consistent(examples, embedded):
     claim = mounts[settings["archive"].rpartition("/")[0]]["persistentVolumeClaim"]["claimName"]
     assert embedded[f"PersistentVolumeClaim/{claim}"]["accessModes"] == ["ReadWriteMany"]
     secret = mounts[settings["secret_file"]]["secret"]["secretName"]
-    assert f"secret generic {secret} --from-file " in (examples / "README.md").read_text()
+    assert f"secret generic {secret} --from-file " in (examples / "../../docs/kubernetes.md").read_text()
     assert not any("subPath" in mount for mount in container["volumeMounts"])
 
     # Peers must find unready pods, and requests must not.
@@ -318,7 +318,7 @@ def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):
 
 
 def test_the_cert_manager_example_names_the_advertised_hosts(examples, manifest):
-    manual = (examples / "../../docs/security.md").read_text()
+    manual = (examples / "../../docs/reference/security.md").read_text()
     certificate = yaml.safe_load(re.search(r"apiVersion: cert-manager[^`]*", manual)[0])["spec"]
     pod = manifest["StatefulSet"]["spec"]["template"]["spec"]
     [domain] = (variable["value"] for variable in pod["containers"][0]["env"] if variable["name"] == "DOMAIN")

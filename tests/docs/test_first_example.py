@@ -4,14 +4,18 @@ import os
 import re
 import subprocess
 import sys
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import distkv
 import pytest
 from nodes import free_address
-from processes import run, run_unchecked, spawn
+from processes import TIMEOUT, run, run_unchecked, spawn, wait_until
 
 HERE = Path(__file__).resolve().parent
+DOCS = HERE.parents[1] / "docs"
+SERVICE_GUIDE = (DOCS / "embedding.md").read_text()
 README = (HERE.parents[1] / "README.md").read_text()
 EXAMPLE = re.search(r"^```python\n(.*?)^```", README, re.DOTALL | re.MULTILINE)[1]
 LAPTOP, PRODUCTION = re.findall(r"^export STORE_URL='?([^\s']+)", README, re.MULTILINE)
@@ -38,8 +42,25 @@ def test_it_runs_twice_on_a_directory():
 
 def test_the_manual_has_the_same_example():
     for page in "embedding.md", "python.md":
-        assert EXAMPLE.splitlines()[3] in (HERE.parents[1] / "docs" / page).read_text()
-    assert PRODUCTION in (HERE.parents[1] / "docs/embedding.md").read_text()
+        assert EXAMPLE.splitlines()[3] in (DOCS / page).read_text()
+    assert PRODUCTION in SERVICE_GUIDE
+
+
+def test_the_service_of_the_guide_counts_visits():
+    Path("shop.py").write_text(re.search(r"^```python\n(.*?)^```", SERVICE_GUIDE, re.DOTALL | re.MULTILINE)[1])
+    location, command = re.search(r"`STORE_URL=(\S+) (gunicorn [^`]*)`", SERVICE_GUIDE).groups()
+    address = free_address()
+    options = [f"--bind={address}", "--no-control-socket"]
+
+    def get(path):
+        with suppress(ConnectionError), closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().read()
+        return None
+
+    with spawn(sys.executable, "-m", *command.split(), *options, env={"STORE_URL": location}):
+        wait_until(lambda: get("/started") == b"", "the service to start")
+        assert [get("/") for _ in range(3)] == [b"1\n", b"2\n", b"3\n"]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +76,7 @@ def test_its_instances_are_a_cluster(scenario, server, tmp_path):
     if run_unchecked(*NAMESPACES, "ip", "link", "add", "name", "hub", "type", "bridge").returncode:
         pytest.skip("namespaces: this user cannot create a network in a namespace")
     url = re.sub(r"s3://[^&]*", str(tmp_path / "archive"), PRODUCTION)
-    create = re.search(r"`distkv (archive create [^`]*)`", README)[1]
+    create = re.search(r"`distkv (archive create [^`]*)`", SERVICE_GUIDE)[1]
     run(sys.executable, "-m", "distkv", *re.sub(r"s3://\S*", str(tmp_path / "archive"), create).split())
     # A file, because the pods would keep a pipe open.
     with (
@@ -69,9 +90,9 @@ def test_its_instances_are_a_cluster(scenario, server, tmp_path):
     assert status == 0, run("tail", "-n", "20", *sorted(tmp_path.glob("pod*.log"))[-5:])
 
 
-def test_its_first_server_creates_no_cluster_by_itself():
-    first = re.search(r"^dist/bin/distkv (serve .*)", README, re.MULTILINE)[1]
-    arguments = first.replace("127.0.0.1", free_address().partition(":")[0]).split()
-    done = run_unchecked(sys.executable, "-m", "distkv", *arguments, "--start-timeout=1")
+def test_the_first_server_of_the_guide_creates_no_cluster_by_itself():
+    setup = re.search(r"^```sh\n(.*?)^for n in", (DOCS / "operations.md").read_text(), re.DOTALL | re.MULTILINE)[1]
+    script = f'distkv() {{ {sys.executable} -m distkv "$@"; }}\n{setup}DISTKV_START_TIMEOUT=1 start 1; wait $!'
+    done = run_unchecked("bash", "-c", script.replace("127.0.0.1", free_address().partition(":")[0]))
     assert done.returncode == 1
-    assert "bootstrap needs every node" in done.stderr
+    assert "bootstrap needs every node" in Path("node1.log").read_text()

@@ -63,10 +63,14 @@ def test_a_page_that_the_index_omits_fails_the_build(small_site, tmp_path, capsy
     assert "omitted.md" in capsys.readouterr().err
 
 
-def test_the_pages_that_messages_and_comments_name_exist():
-    named = set(run("git", "grep", "-ohE", r"docs/[a-z0-9/-]+\.md", "--", ":!tests", cwd=ROOT).split())
-    assert "docs/recovery.md" in named
-    assert [path for path in named if not (ROOT / path).is_file()] == []
+def test_the_pages_and_sections_that_messages_and_comments_name_exist():
+    named = set(run("git", "grep", "-ohE", r"docs/[a-z0-9/-]+\.md(#[a-z-]+)?", "--", ":!tests", cwd=ROOT).split())
+    assert "docs/recovery.md#lost-quorum" in named
+    for name in named:
+        path, _, anchor = name.partition("#")
+        headings = re.findall(r"^#+ (.*)", (ROOT / path).read_text(), re.MULTILINE)
+        anchors = {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+        assert not anchor or anchor in anchors, name
 
 
 @pytest.mark.parametrize("language", REFERENCES)

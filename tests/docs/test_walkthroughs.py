@@ -1,4 +1,4 @@
-"""Follows the tutorial and the production checklist in one shell each, with the wheel installed outside the checkout.
+"""Follows the guides that are walkthroughs, in one shell each, with the wheel installed outside the checkout.
 
 A `python` block is saved under the name that precedes it, an `sh` block is run, and a `text` block is the stdout of the
 block before it. Only the wheel's path and the loopback address are replaced.
@@ -26,7 +26,7 @@ def blocks(page):
     )
 
 
-@pytest.mark.parametrize("page", ["tutorial.md", "production.md"])
+@pytest.mark.parametrize("page", ["tutorial.md", "operations.md", "security.md"])
 def test_the_page_works_as_written(page, tmp_path, monkeypatch):
     for name in [name for name in os.environ if name.startswith(("DISTKV_", "PYTHON", "PS4"))]:
         monkeypatch.delenv(name)

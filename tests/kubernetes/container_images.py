@@ -107,7 +107,7 @@ def build_shop(directory: Path, wheel: Path) -> Path:
     packages = files.path("/packages")
     versions = ROOT / "python/requirements-dev.txt"
     install = [sys.executable, "-m", "pip", "install", "--constraint", versions, "--target", packages]
-    run(*install, "gunicorn", f"{wheel}[cachelib]")
+    run(*install, "gunicorn", wheel)
     for script in (packages / "bin").iterdir():
         _, _, code = script.read_text().partition("\n")
         script.write_text(f"#!{PYTHON}\n{code}")

@@ -44,9 +44,11 @@ class Cluster:
         self._start_controllers()
         self._start_dns()
 
+    def kubectl_flags(self) -> list[str]:
+        return flags(kubeconfig=self._kubeconfig, cache_dir=self.directory / "kubectl")
+
     def kubectl(self, *arguments: object, stdin: str = "") -> str:
-        options = flags(kubeconfig=self._kubeconfig, cache_dir=self.directory / "kubectl")
-        return run("kubectl", *options, *arguments, stdin=stdin)
+        return run("kubectl", *self.kubectl_flags(), *arguments, stdin=stdin)
 
     def get(self, path: str) -> Any:
         """Reads from the API. Polling with kubectl would take much of the CPU."""

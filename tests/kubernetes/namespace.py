@@ -2,12 +2,13 @@
 
 import json
 import os
+import shlex
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import yaml
-from commands import log, wait_until
+from commands import log, run, wait_until
 from container_images import ROOT
 from kubernetes_cluster import Cluster
 
@@ -60,6 +61,13 @@ class Namespace:
     def kubectl(self, *arguments: object, stdin: str = "") -> str:
         log(f"kubectl {' '.join(map(str, arguments))}")
         return self.cluster.kubectl(f"--namespace={self.name}", *arguments, stdin=stdin)
+
+    def run_script(self, script: str) -> str:
+        """Runs shell commands in the namespace's directory, with a `kubectl` for this namespace."""
+        log(script)
+        kubectl = shlex.join(["kubectl", *self.cluster.kubectl_flags(), f"--namespace={self.name}"])
+        setup = f'cd {shlex.quote(str(self.directory))}; kubectl() {{ command {kubectl} "$@"; }}'
+        return run("bash", "-euo", "pipefail", "-c", f"{setup}\n{script}")
 
     def apply(self, *resources: Resource, selector: str = "") -> None:
         manifest = "\n".join(map(json.dumps, resources))

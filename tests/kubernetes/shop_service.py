@@ -1,12 +1,23 @@
 """The example Deployment."""
 
+import re
+import shlex
 from pathlib import Path
 
-from commands import run, wait_until
+import yaml
+from commands import wait_until
+from container_images import ROOT
 from namespace import Namespace, Pod, Resource, read_example
 
 REPLICAS = 3
 DATA = "/var/lib/distkv/data"
+ARCHIVE = "/var/backups/distkv/archive"
+
+
+def guide(title: str) -> str:
+    """The commands in a section of docs/kubernetes.md."""
+    section = (ROOT / "docs/kubernetes.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+    return "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
 
 
 def shorten(deployment: Resource) -> None:
@@ -32,7 +43,6 @@ class Shop:
         self._program = program
 
     def deploy(self, *, with_migration: bool = False) -> None:
-        """Follows the first start in docs/kubernetes.md."""
         resources = read_example("kubernetes-embedded.yaml")
         [deployment] = (resource["spec"] for resource in resources if resource["kind"] == "Deployment")
         shorten(deployment)
@@ -40,14 +50,16 @@ class Shop:
             add_migration(deployment)
         user = deployment["template"]["spec"]["securityContext"]["runAsUser"]
         self.namespace.provide_volume("shop-archive", "ReadWriteMany", user)
-        secret = self.namespace.directory / "secret"
-        run(self._program, "secret", "new", secret)
-        self.namespace.kubectl("create", "secret", "generic", "shop-secret", f"--from-file=shop={secret}")
-        self.namespace.apply(*resources, selector="component=archive")
-        self.namespace.apply(*read_example("kubernetes-create-archive.yaml"))
-        self.namespace.kubectl("wait", "job/shop-create-archive", "--for=condition=Complete", "--timeout=2m")
-        self.namespace.apply(*resources)
+        job = read_example("kubernetes-create-archive.yaml")
+        (self.namespace.directory / "kubernetes-embedded.yaml").write_text(yaml.safe_dump_all(resources))
+        (self.namespace.directory / "kubernetes-create-archive.yaml").write_text(yaml.safe_dump_all(job))
+        assert self.run(guide("The first start")).endswith("\nhealthy\n")
         self.wait_ready()
+
+    def run(self, script: str, **variables: str) -> str:
+        """Runs shell commands, as an operator who has set these variables."""
+        assignments = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
+        return self.namespace.run_script(f"PATH={shlex.quote(str(self._program.parent))}:$PATH\n{assignments}{script}")
 
     def pods(self) -> list[Pod]:
         """Fails if a container has restarted, for which no test gives a reason."""

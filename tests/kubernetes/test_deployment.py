@@ -2,10 +2,12 @@
 
 import json
 import time
+from datetime import UTC, datetime
 
 import pytest
 from commands import CommandError, log, wait_until
 from customers import request
+from shop_service import ARCHIVE, guide
 
 
 def assert_serves_all_orders(shop, customers, complete_until=float("inf")):
@@ -26,7 +28,7 @@ def assert_serves_all_orders(shop, customers, complete_until=float("inf")):
 def roll_out(shop):
     old = {pod.name for pod in shop.pods()}
     began = time.monotonic()
-    shop.namespace.kubectl("rollout", "restart", "deployment/shop")
+    shop.run(guide("Deploying and scaling"))
     wait_until(lambda: old.isdisjoint(pod.name for pod in shop.pods()), "the old pods to end")
     log(f"the rollout took {time.monotonic() - began:.0f} s")
 
@@ -45,6 +47,27 @@ def test_rollout(shop, customers):
     assert shop.failed_hooks() == []
 
 
+def test_rollback(shop):
+    shop.deploy()
+    pod, *_ = shop.pods()
+    shop.distkv(pod, "put", "orders/good", "paid")
+    archived = ("exec", pod.name, "--", "distkv", "get", "orders/good", "--from", ARCHIVE)
+    wait_until(lambda: shop.namespace.kubectl(*archived), "the archive to have the order")
+
+    roll_out(shop)
+    before = datetime.now(UTC).isoformat()
+    pod, *_ = shop.pods()
+    shop.distkv(pod, "delete", "orders/good")
+    shop.distkv(pod, "put", "orders/bad", "paid")
+    shop.distkv(pod, "put", "users/ada", "new")
+
+    shop.run(guide("Rolling back a bad release"), BEFORE=before)
+    shop.wait_ready()
+    for pod in shop.pods():
+        assert request(pod.address, "GET", "/orders") == "good\n"
+        assert shop.distkv(pod, "get", "users/ada").strip() == "new"
+
+
 def test_drains_and_crash(cluster, namespace, shop, customers):
     shop.deploy()
     customers.wait_for_orders()
@@ -53,7 +76,7 @@ def test_drains_and_crash(cluster, namespace, shop, customers):
     [spare] = cluster.workers.keys() - set(machines)
     namespace.kubectl("cordon", spare)
     for machine in machines:
-        namespace.kubectl("drain", machine, "--delete-emptydir-data", "--pod-selector=app=shop")
+        shop.run(guide("Draining a machine"), MACHINE=machine)
         customers.wait_for_orders()
         assert sorted(pod.machine for pod in shop.pods()) == sorted({*machines, ""} - {machine})
         namespace.kubectl("uncordon", machine)
@@ -93,7 +116,8 @@ def test_lost_quorum(cluster, shop, customers):
         shop.distkv(survivor, "health")
 
     recovering = time.time()
-    report = json.loads(shop.distkv(survivor, "recover", "--yes", "--json"))
+    output = shop.run(guide("A lost quorum").replace("--yes", "--yes --json"), POD=survivor.name)
+    report, _ = json.JSONDecoder().raw_decode(output)
     complete_until = report["complete_until_ms"] / 1000
     log(f"the state is complete until {crashed - complete_until:.1f} s before the crash: {report}")
     assert report["survivors"] == 1

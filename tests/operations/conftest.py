@@ -101,10 +101,11 @@ class Site(ExitStack):
 
 
 class Runbook:
-    """Runs the commands of one section of docs/incidents.md, in order."""
+    """Runs the commands of one section of docs/incidents.md or docs/recovery.md, in order."""
 
     def __init__(self, site, title):
-        section = (ROOT / "docs/incidents.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+        pages = "".join((ROOT / "docs" / page).read_text() for page in ("incidents.md", "recovery.md"))
+        section = pages.split(f"\n## {title}\n")[1].split("\n## ")[0]
         blocks = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
         self.site, self.commands = site, [shlex.split(line, comments=True) for line in "".join(blocks).splitlines()]
 

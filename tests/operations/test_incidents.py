@@ -1,4 +1,4 @@
-"""Stages the incidents of docs/incidents.md, and resolves each with that page's commands."""
+"""Stages the incidents of docs/incidents.md and docs/recovery.md, and resolves each with their commands."""
 
 import json
 import os
@@ -195,7 +195,7 @@ def test_a_deleted_prefix(site, runbook, tmp_path):
     site.cli("backup", backup)
     db.delete_prefix("orders/")
     db.put_many({"orders/7": "newer", "orders/new": "newer", "users/1": "newer"})
-    steps, file = runbook("A deleted prefix"), {"/backups/daily.dkv": backup}
+    steps, file = runbook("Restoring deleted keys"), {"/backups/daily.dkv": backup}
 
     steps.step("health")
     assert steps.step("restore", file).split()[:2] == ["restored", "1500"]
@@ -224,7 +224,7 @@ def test_going_back_to_an_earlier_state(site, runbook, tmp_path):
     db.put_many(orders)
     site.cli("backup", backup)
     db.put_many({"orders/7": "bad", "orders/new": "bad", "users/1": "newer"})
-    steps, file = runbook("Going back to an earlier state"), {"/backups/daily.dkv": backup}
+    steps, file = runbook("Undoing a bad release"), {"/backups/daily.dkv": backup}
 
     assert steps.step("scan", file).count("good") == 5
     steps.step("restore", file)

@@ -20,7 +20,8 @@ def example() -> Image:
 
 
 def gunicorn(directory: Path) -> Image:
-    command = [*example().command, "--workers=2", "--threads=4"]
+    """Unlike in the example, a worker hosts the node."""
+    command = [word for word in example().command if word != "--preload"] + ["--workers=2", "--threads=4"]
     *_, limit = (word.partition("=")[2] for word in command if word.startswith("--graceful-timeout="))
     return Image(command, kills_workers_after=int(limit))
 

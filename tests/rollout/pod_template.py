@@ -57,15 +57,15 @@ class Template:
         for variable in self.container["env"]:
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], value)
-        values["LOCATION"] += "&disk_reserve=0"  # dozens of pods share one disk
-        values["LOCATION"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
+        values["STORE_URL"] += "&disk_reserve=0"  # dozens of pods share one disk
+        values["STORE_URL"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
         # The archive would hide a loss in a drain.
-        values["LOCATION"] = values["LOCATION"].replace("&archive=", "&ephemeral=true&backup_dir=")
+        values["STORE_URL"] = values["STORE_URL"].replace("&archive=", "&ephemeral=true&backup_dir=")
         return values
 
     def settings(self) -> dict[str, str]:
         """The settings, for those that are the same in all pods."""
-        return dict(parse_qsl(urlsplit(self.environment("", "")["LOCATION"]).query))
+        return dict(parse_qsl(urlsplit(self.environment("", "")["STORE_URL"]).query))
 
     def localize(self, text: str, host: str, ports: Mapping[str, int], disk: Path) -> str:
         """Replaces ports, the wildcard address and mount paths. The volumes that pods share are beside `disk`."""

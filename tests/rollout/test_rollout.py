@@ -4,7 +4,7 @@ ROLLOUT_SCENARIOS  some of rolling,blue_green,scale_in,delete_all,deploys,scale,
 ROLLOUT_SEED       chooses the instances that stop, and the times of crashes (1)
 ROLLOUT_DEPLOYS    rolling updates of the bulk run (10)
 ROLLOUT_MIB        its stored data (200)
-ROLLOUT_GUNICORN   further flags, such as --preload
+ROLLOUT_GUNICORN   further flags, such as --max-requests=100
 
 A failed run keeps `events.log` and each instance's log. To keep them always, pass `-o tmp_path_retention_policy=all`.
 A stall is the time from a write's first request to its acknowledgement, failed requests included.

@@ -29,7 +29,7 @@ pub fn emit(tree: &Tree) -> Result<()> {
         .into());
     }
     tree.emit("include/distkv.h", &header)?;
-    tree.emit("docs/c-reference.md", &reference::render(&header))?;
+    tree.emit("docs/reference/c-reference.md", &reference::render(&header))?;
     tree.emit(SYMBOLS, &symbols)
 }
 

@@ -5,7 +5,7 @@
 const HEAD: &str = "\
 # C API reference
 
-Generated from `include/distkv.h` by `make generate`; do not edit. See [c.md](c.md) for an introduction.
+Generated from `include/distkv.h` by `make generate`; do not edit. See [the guide](../c.md) for an introduction.
 ";
 
 /// A declaration and its doc comment.

@@ -1,7 +1,7 @@
 //! Groups the commands in the top-level help by task.
 //!
 //! clap has only one heading for all subcommands, so the list is rendered into the help template. The commands stay
-//! visible to the generators of completions, man pages and `docs/cli.md`.
+//! visible to the generators of completions, man pages and `docs/reference/cli.md`.
 
 use clap::Command;
 

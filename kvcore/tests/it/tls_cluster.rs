@@ -45,7 +45,7 @@ impl TestCa {
         }
     }
 
-    /// The CA of a new secret, derived as `docs/wire.md` specifies and with none of the library's code.
+    /// The CA of a new secret, derived as `docs/internals/wire.md` specifies and with none of the library's code.
     pub fn of_secret() -> TestCa {
         let secret = kvcore::api::new_secret().unwrap();
         let mut seed = [0; 32];

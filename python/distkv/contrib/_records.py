@@ -1,7 +1,7 @@
 """Records of any size, whose large parts are stored once for all records under a prefix.
 
 A record is a head and a list of parts. One with a small head and no parts is stored as its head. Any other is a
-manifest, which names chunks by their SHA-256 hash. docs/format.md has the layout.
+manifest, which names chunks by their SHA-256 hash. docs/internals/format.md has the layout.
 
 Every chunk of a stored manifest exists, because writers and the garbage collector commit conditionally: a writer on
 the revisions of its chunks, and the collector on those of the keys of which each such commit changes one.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 /// Prints targets as `met` or `MISSED`, and requirements as `ok` or `FAILED`. Only requirements affect the exit code.
 ///
-/// Speed and size goals are targets. Correct results, the guarantees in `docs/promises.md` and the absence of
+/// Speed and size goals are targets. Correct results, the guarantees in `docs/reference/guarantees.md` and the absence of
 /// regressions are requirements.
 #[derive(Default)]
 pub struct Verdict {

@@ -1,4 +1,4 @@
-//! Builds WAL segments (see `docs/format.md`) from fuzz input, with valid checksums and arbitrary content.
+//! Builds WAL segments (see `docs/internals/format.md`) from fuzz input, with valid checksums and arbitrary content.
 
 use std::path::{Path, PathBuf};
 

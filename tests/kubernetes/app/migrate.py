@@ -4,5 +4,5 @@ import os
 
 import distkv
 
-with distkv.connect(os.environ["LOCATION"]) as db, db.lock("migration"):
+with distkv.connect(os.environ["STORE_URL"]) as db, db.lock("migration"):
     db.increment("migrations")

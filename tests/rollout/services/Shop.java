@@ -20,7 +20,7 @@ import java.util.Objects;
 @RestController
 public class Shop {
     // Opened before Spring starts, which can take longer than drain_timeout on a busy machine.
-    private static final DistkvClient DB = DistkvClient.connect(System.getenv("LOCATION"));
+    private static final DistkvClient DB = DistkvClient.connect(System.getenv("STORE_URL"));
 
     @GetMapping("/started")
     void started() {}

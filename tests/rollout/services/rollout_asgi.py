@@ -10,7 +10,7 @@ import distkv
 from rollout_work import work
 
 Message = dict[str, Any]
-db = distkv.connect(os.environ["LOCATION"])
+db = distkv.connect(os.environ["STORE_URL"])
 
 
 def answer(method: str, key: str, value: bytes) -> bytes:

@@ -11,7 +11,7 @@ from rollout_work import work
 
 journal = Path(os.environ["JOURNAL"])
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-with distkv.connect(os.environ["LOCATION"]) as db, journal.with_suffix(".times").open("w", buffering=1) as times:
+with distkv.connect(os.environ["STORE_URL"]) as db, journal.with_suffix(".times").open("w", buffering=1) as times:
 
     def put(key: str) -> None:
         """Also records how long the write took."""

@@ -9,13 +9,13 @@ from celery import Celery, signals
 from rollout_work import work
 
 OWN_QUEUE = os.environ["POD_IP"]
-app = Celery(broker=os.environ["LOCATION"])
+app = Celery(broker=os.environ["STORE_URL"])
 app.conf.task_queues = {"celery": {}, OWN_QUEUE: {"exchange": OWN_QUEUE, "routing_key": OWN_QUEUE}}
 
 
 @functools.cache
 def database() -> distkv.Client:
-    return distkv.connect(os.environ["LOCATION"])
+    return distkv.connect(os.environ["STORE_URL"])
 
 
 def store(key: str) -> None:

@@ -9,7 +9,7 @@ import distkv
 from distkv.contrib.cachelib import Cache
 from rollout_work import work
 
-cache = Cache(os.environ["LOCATION"], default_timeout=0)
+cache = Cache(os.environ["STORE_URL"], default_timeout=0)
 
 
 def app(environ: WSGIEnvironment, start_response: StartResponse) -> Iterator[bytes]:

@@ -25,7 +25,7 @@ int main(void) {
     const char *path = getenv("JOURNAL");
     distkv_client *client = NULL;
     if (!host || !path || !succeeded(distkv_log_set_callback(DISTKV_LOG_INFO, print, NULL, stderr)) ||
-        !succeeded(distkv_client_open(getenv("LOCATION"), NULL, &client))) {
+        !succeeded(distkv_client_open(getenv("STORE_URL"), NULL, &client))) {
         return EXIT_FAILURE;
     }
     FILE *journal = fopen(path, "a");

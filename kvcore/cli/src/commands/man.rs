@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     /// `make reference` writes it.
-    const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md");
+    const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/cli.md");
 
     #[test]
     fn the_reference_matches_the_help() {
@@ -85,7 +85,10 @@ mod tests {
             fs::write(REFERENCE, &generated).unwrap();
         }
         let written = fs::read_to_string(REFERENCE).unwrap_or_default();
-        assert!(written == generated, "docs/cli.md is out of date: `make reference` writes it");
+        assert!(
+            written == generated,
+            "docs/reference/cli.md is out of date: `make reference` writes it"
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! partitions, and an *increment* those that have changed. A run is stored in *parts*. A *heartbeat* shows that the cluster is running, and names its last record.
 //!
 //! This crate reads and writes those objects. The node decides when (`node/lifecycle/archive/`). ADR 0036 has the whole protocol,
-//! and `docs/format.md` the encodings.
+//! and `docs/internals/format.md` the encodings.
 //!
 //! # Invariants
 //!

@@ -18,7 +18,7 @@
 //!    the entry. A memtable takes it, so the call does not wait for the disk.
 //! 4. A background thread moves the memtable to RocksDB. When that has flushed it, the entry may be purged from the log.
 //!
-//! `docs/format.md` specifies the files.
+//! `docs/internals/format.md` specifies the files.
 
 pub mod engine;
 pub mod wal;

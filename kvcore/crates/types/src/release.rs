@@ -32,7 +32,7 @@ impl fmt::Display for Release {
 /// How a cluster below [`OLDEST`](super::level::OLDEST) gets to this version. It ends the message of each refusal.
 pub const UPGRADE_PATH: &str = "either upgrade all nodes to 0.4.0 one by one and run `distkv upgrade finalize`, \
     or stop all nodes and then start them all with the new version; a cluster in memory or on ephemeral disks loses its data \
-    in such a stop, so it needs the first way or a backup. See docs/operations.md#upgrading";
+    in such a stop, so it needs the first way or a backup. See docs/reference/compatibility.md#upgrading";
 
 #[cfg(test)]
 mod tests {

@@ -1,39 +1,47 @@
-//! Runs the commands of `docs/recovery.md` against test nodes.
+//! Runs the commands of `docs/recovery.md` and `docs/reference/backups.md` against test nodes.
 
 use std::path::Path;
 use std::process::Command;
 
 use cluster::{Cluster, binary};
 
-const RUNBOOK: &str = include_str!("../../../../docs/recovery.md");
+const GUIDE: &str = include_str!("../../../../docs/recovery.md");
+const REFERENCE: &str = include_str!("../../../../docs/reference/backups.md");
 
 /// The sections that have commands. The tests in `recovery` run each.
 #[derive(Clone, Copy)]
 pub enum Section {
     Backup,
-    Restore,
-    Online,
-    LostQuorum,
     LostDisk,
     CorruptNode,
+    LostQuorum,
+    Restore,
+    Online,
 }
 
 const TITLES: [&str; 6] = [
     "Taking a backup",
-    "Restoring a backup",
-    "Restoring more data than one node holds",
-    "Lost quorum",
     "Lost disk",
     "Corrupt node",
+    "Lost quorum",
+    "Restoring a backup",
+    "Restoring more data than one node holds",
 ];
+
+/// `tests/operations` runs these, on a cluster that is in use.
+const ELSEWHERE: [&str; 2] = ["Undoing a bad release", "Restoring deleted keys"];
 
 fn sections() -> Vec<(&'static str, Vec<&'static str>)> {
     let commands = |text: &'static str| {
         let blocks = text.split("```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0);
         blocks.flat_map(str::lines).collect::<Vec<_>>()
     };
-    let all = RUNBOOK.split("\n## ").map(|text| (text.lines().next().unwrap(), commands(text)));
-    all.filter(|(_, commands)| !commands.is_empty()).collect()
+    [GUIDE, REFERENCE]
+        .into_iter()
+        .flat_map(|page| page.split("\n## "))
+        .map(|text| (text.lines().next().unwrap(), commands(text)))
+        .filter(|(title, commands)| !commands.is_empty() && !ELSEWHERE.contains(title))
+        .collect()
 }
 
 #[test]

@@ -257,7 +257,7 @@ fn is_final(request: &Request, pointer: &str) -> bool {
     field(request, pointer).is_some_and(|point| point["is_final"] == true)
 }
 
-/// A value in the JSON of the request's object (`docs/format.md`).
+/// A value in the JSON of the request's object (`docs/internals/format.md`).
 fn field(request: &Request, pointer: &str) -> Option<Value> {
     let (_, json) = str::from_utf8(&request.body).ok()?.split_once('\n')?;
     serde_json::from_str::<Value>(json).ok()?.pointer(pointer).cloned()

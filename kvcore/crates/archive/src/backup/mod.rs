@@ -1,4 +1,4 @@
-//! The backup file, which `docs/format.md` specifies.
+//! The backup file, which `docs/internals/format.md` specifies.
 //!
 //! A backup holds keys, not replicas, so it does not depend on the layout of the engine or the log, and can be restored into a
 //! cluster of another size. It is written and read in one pass, so it can go through a pipe and need not fit in memory.

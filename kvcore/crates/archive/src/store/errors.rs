@@ -8,7 +8,7 @@ use object_store::client::HttpError;
 
 use super::http::Unusable;
 
-const ACCESS_REFUSED: &str = "the object store refuses access; check the credentials and their permissions (docs/archive.md#credentials)";
+const ACCESS_REFUSED: &str = "the object store refuses access; check the credentials and their permissions (docs/reference/archive.md#credentials)";
 const UNAVAILABLE: &str = "the object store is unavailable";
 
 /// The codes with which S3 and its imitations refuse a request that is signed for another region.
@@ -71,7 +71,7 @@ pub(super) fn explain(error: &object_store::Error) -> Error {
         ),
         (_, None) => (
             Kind::Unavailable,
-            "cannot reach the object store, or get credentials for it; check the endpoint, the region and the credentials (docs/archive.md#credentials)",
+            "cannot reach the object store, or get credentials for it; check the endpoint, the region and the credentials (docs/reference/archive.md#credentials)",
         ),
     };
     let mut explained = Error::new(kind, message);

@@ -69,7 +69,7 @@ impl Http {
         let has_certificates = !roots.is_empty();
         #[expect(
             deprecated,
-            reason = "ring has no post-quantum key exchange; docs/security.md states that limit"
+            reason = "ring has no post-quantum key exchange; docs/reference/security.md states that limit"
         )]
         let provider = Arc::new(crypto::ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider)

@@ -111,7 +111,7 @@ impl Archive {
     /// The error for an object that is missing or corrupt.
     pub(super) fn damaged(&self, object: &str, cause: &str) -> Error {
         let message = format!(
-            "an object of the archive {cause}; put it back, give a cluster that still has its data an empty archive, or restore an earlier state with `distkv restore --at` (docs/archive.md#errors)"
+            "an object of the archive {cause}; put it back, give a cluster that still has its data an empty archive, or restore an earlier state with `distkv restore --at` (docs/reference/archive.md#errors)"
         );
         self.named(Error::new(Kind::Corruption, message)).with("object", object)
     }

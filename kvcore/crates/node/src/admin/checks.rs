@@ -39,7 +39,7 @@ const SKEW_WARNING: Duration = Duration::from_secs(5);
 const REPLACING: &str = "a prefix refuses writes, because a restore is replacing it; if that was interrupted, run it again; the audit log and the error of a write name the prefix";
 const HALTED: &str = "`distkv recover` has stopped the responding node; unless that command is still running or has succeeded, run it again";
 const STOPPING: &str = "members with data are stopping, so every write waits for the archive until the others have their replicas";
-const STOPPED: &str = "the members with the data were stopping, and no longer answer; instances with the same archive as those recover by themselves if its record is final; otherwise start the old ones on their directories, or run `distkv recover` (docs/archive.md#stopping)";
+const STOPPED: &str = "the members with the data were stopping, and no longer answer; instances with the same archive as those recover by themselves if its record is final; otherwise start the old ones on their directories, or run `distkv recover` (docs/reference/archive.md#stopping)";
 /// For an ephemeral cluster with an archive.
 const LOST_QUORUM: &str = "the cluster has lost its quorum; if the members that do not answer are gone for good, keep the others running and run `distkv recover` (docs/recovery.md#lost-quorum)";
 

@@ -145,7 +145,7 @@ fn describe(risks: &Risks) -> Vec<String> {
     }
     if let Some(when) = expiry(risks.ca_seconds_left, CA_DAYS) {
         found.push(format!(
-            "trusts a CA that {when}; rotate the CA and remove the old one (docs/security.md#rotation)"
+            "trusts a CA that {when}; rotate the CA and remove the old one (docs/reference/security.md#rotation)"
         ));
     }
     if risks.tls_rejected {

@@ -1,4 +1,4 @@
-//! The timers of the membership policy. `docs/membership.md` has the same table.
+//! The timers of the membership policy. `docs/internals/membership.md` has the same table.
 //!
 //! The dead node timeout and the probation are in `Tuning`. Those marked *scaled* grow with the heartbeat interval.
 

@@ -14,7 +14,7 @@
 //!
 //! ```text
 //! snapshots/out-N/            outgoing runs; removed once sent
-//! snapshots/in-GROUP-REPLICA/ N.run: received runs; mark: install marker (see docs/format.md)
+//! snapshots/in-GROUP-REPLICA/ N.run: received runs; mark: install marker (see docs/internals/format.md)
 //! ```
 
 use std::collections::{HashMap, HashSet};

@@ -147,7 +147,7 @@ impl Files {
         let Contents { secrets, ca: ca_pem, cert: cert_pem, key: key_pem, identities } = &contents;
         #[expect(
             deprecated,
-            reason = "ring has no post-quantum key exchange; docs/security.md states that limit"
+            reason = "ring has no post-quantum key exchange; docs/reference/security.md states that limit"
         )]
         let provider = Arc::new(crypto::ring::default_provider());
         let ca_file = self.ca.as_deref().unwrap_or(Path::new(DERIVED));

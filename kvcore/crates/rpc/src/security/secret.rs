@@ -1,7 +1,7 @@
 //! Derives certificates from a secret: an Ed25519 CA that all its holders share, and a P-256 key for this process.
 //! For clients that lack Ed25519, the CA has an intermediate with a P-256 key.
 //!
-//! The derivations and the subjects are part of the wire protocol (`docs/wire.md`). No certificate expires, so
+//! The derivations and the subjects are part of the wire protocol (`docs/internals/wire.md`). No certificate expires, so
 //! the clocks do not matter.
 
 use std::path::{Path, PathBuf};

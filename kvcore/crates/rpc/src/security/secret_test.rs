@@ -58,7 +58,7 @@ fn exported() -> [CertificateDer<'static>; 2] {
     Vec::from_iter(certificates).try_into().unwrap()
 }
 
-/// The expected values were computed with OpenSSL from `docs/wire.md`.
+/// The expected values were computed with OpenSSL from `docs/internals/wire.md`.
 #[test]
 fn the_exported_certificates_depend_only_on_the_secret() {
     let certificates = exported();

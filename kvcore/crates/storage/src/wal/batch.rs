@@ -1,7 +1,7 @@
 //! A batch: the records of one write and one sync, and the unit of recovery.
 //!
 //! A batch is recovered entirely or not at all. It is built in place while queued, so a payload is
-//! copied once between the caller and the disk. See `docs/format.md` for the layout.
+//! copied once between the caller and the disk. See `docs/internals/format.md` for the layout.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

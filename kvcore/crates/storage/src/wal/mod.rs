@@ -43,7 +43,7 @@
 //! reopened, in any process, which runs recovery. All file access goes through [`disk`], so that
 //! tests can inject faults (`testing`). `pinned_disk` ties access to the original directory.
 //!
-//! `docs/format.md` specifies the on-disk format.
+//! `docs/internals/format.md` specifies the on-disk format.
 
 mod batch;
 pub mod disk;

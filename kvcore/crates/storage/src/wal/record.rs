@@ -1,4 +1,4 @@
-//! The encoding and location of one operation on one group's log. See `docs/format.md` for the layout.
+//! The encoding and location of one operation on one group's log. See `docs/internals/format.md` for the layout.
 
 use bytes::Bytes;
 use kvcore_types::{GroupId, ReplicaId};

@@ -130,7 +130,7 @@ impl Bucket {
             !["", ".", ".."].contains(&segment) && !segment.contains(char::is_control)
         };
         let cause = if rest.contains(['?', '#', '@']) || name.contains(':') {
-            "it takes no credentials, endpoint or options; set them in the environment (docs/archive.md#credentials)"
+            "it takes no credentials, endpoint or options; set them in the environment (docs/reference/archive.md#credentials)"
         } else if name.is_empty() || !name.chars().all(is_name) {
             "the bucket's name may have only letters, digits, hyphens, underscores and dots"
         } else if !path.is_empty() && !path.split('/').all(is_segment) {

@@ -1,6 +1,6 @@
 //! Runs the same workloads on three-node clusters of distkv and etcd, one cluster at a time.
 //!
-//! One invocation is one step of `make bench` and writes one JSON file. `docs/benchmarks.md` describes the method.
+//! One invocation is one step of `make bench` and writes one JSON file. `docs/reference/benchmarks.md` describes the method.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 #![allow(clippy::indexing_slicing, clippy::print_stderr)]
