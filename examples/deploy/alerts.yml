@@ -11,7 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A node of {{ $labels.job }} reaches no quorum, or all nodes are down"
-          description: Run `distkv members`, then restart or reconnect the missing nodes.
+          description: Run `distkv health`, then start or reconnect the missing nodes. Keep the others running. If the missing ones are gone for good, see docs/recovery.md#lost-quorum.
 
       - alert: DistkvNodeDown
         expr: up{job=~"distkv.*"} == 0
@@ -19,7 +19,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: Restart the node. If it will not return and the others have a quorum, run `distkv remove`.
+          description: Restart the node. A service replaces a lost instance by itself. If a server will not return and the others have a quorum, run `distkv remove`.
 
       - alert: DistkvNodeNotReady
         expr: distkv_ready == 0
@@ -164,7 +164,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has no recent backup"
-          description: Check the job that runs `distkv backup`.
+          description: Check the job that runs `distkv backup`. With backup_dir, `distkv health` gives the cause.
 
       - alert: DistkvArchiveLag
         expr: min by (job) (distkv_archive_lag_seconds) > 90
@@ -208,8 +208,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} rejected its new TLS files"
-          description: A new certificate or revocation may not be in force. Fix the file that its log names before the node next restarts.
+          summary: "{{ $labels.instance }} rejected its new TLS files or secret_file"
+          description: A new secret, certificate or revocation may not be in force. Fix the file that its log names before the node next restarts.
 
       - alert: DistkvTaskRestarted
         expr: increase(distkv_task_restarts_total[10m]) > 0

@@ -91,7 +91,7 @@ spec:
             - --bind=0.0.0.0:8000
             - --workers=4
             - --preload # connects before the workers start, because gunicorn would kill one that waits 30 s for its peers
-            - --graceful-timeout=30 # above drain_timeout: without the hook, SIGTERM starts the drain
+            - --graceful-timeout=30 # above drain_timeout, because without --preload a worker may have to drain
             - --no-control-socket # the home directory is read-only
             - shop:app
           env:
@@ -118,7 +118,7 @@ spec:
             failureThreshold: 2147483647
           livenessProbe:
             # Not tcpSocket: the kernel accepts connections for a frozen process too.
-            # The port closes briefly while the node changes workers, so only a minute of failures counts.
+            # The port closes briefly when the node starts again in its process, so only a minute of failures counts.
             httpGet: {path: /livez, port: http}
             periodSeconds: 10
             timeoutSeconds: 5

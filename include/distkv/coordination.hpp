@@ -1,4 +1,4 @@
-/// The methods of distkv::client for TTLs, leases, locks, elections and watches. docs/coordination.md has their
+/// The methods of distkv::client for TTLs, leases, locks, elections and watches. docs/reference/coordination.md has their
 /// semantics.
 
 #ifndef DISTKV_COORDINATION_HPP

@@ -1,4 +1,4 @@
-/// Leases. docs/coordination.md has their semantics.
+/// Leases. docs/reference/coordination.md has their semantics.
 
 #ifndef DISTKV_LEASE_HPP
 #define DISTKV_LEASE_HPP

@@ -1,4 +1,4 @@
-/// Locks, and the leadership of elections. docs/coordination.md has their semantics.
+/// Locks, and the leadership of elections. docs/reference/coordination.md has their semantics.
 
 #ifndef DISTKV_LOCK_HPP
 #define DISTKV_LOCK_HPP

@@ -1,4 +1,4 @@
-/// Job queues. docs/coordination.md has their semantics.
+/// Job queues. docs/reference/queues.md has their semantics.
 
 #ifndef DISTKV_QUEUE_HPP
 #define DISTKV_QUEUE_HPP

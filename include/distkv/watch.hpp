@@ -1,4 +1,4 @@
-/// Watches and their events. docs/coordination.md has their semantics.
+/// Watches and their events. docs/reference/coordination.md has their semantics.
 
 #ifndef DISTKV_WATCH_HPP
 #define DISTKV_WATCH_HPP

@@ -64,7 +64,7 @@ def test_a_page_that_the_index_omits_fails_the_build(small_site, tmp_path, capsy
 
 
 def test_the_pages_and_sections_that_messages_and_comments_name_exist():
-    named = set(run("git", "grep", "-ohE", r"docs/[a-z0-9/-]+\.md(#[a-z-]+)?", "--", ":!tests", cwd=ROOT).split())
+    named = set(run("git", "grep", "-ohE", r"docs/[a-z0-9/-]+\.md(#[a-z0-9_-]+)?", "--", ":!tests", cwd=ROOT).split())
     assert "docs/recovery.md#lost-quorum" in named
     for name in named:
         path, _, anchor = name.partition("#")

@@ -69,9 +69,9 @@ class Namespace:
         setup = f'cd {shlex.quote(str(self.directory))}; kubectl() {{ command {kubectl} "$@"; }}'
         return run("bash", "-euo", "pipefail", "-c", f"{setup}\n{script}")
 
-    def apply(self, *resources: Resource, selector: str = "") -> None:
+    def apply(self, *resources: Resource) -> None:
         manifest = "\n".join(map(json.dumps, resources))
-        self.kubectl("apply", "--validate=strict", f"--selector={selector}", "--filename=-", stdin=manifest)
+        self.kubectl("apply", "--validate=strict", "--filename=-", stdin=manifest)
 
     def list_of(self, kind: str, selector: str = "", api: str = "api/v1") -> list[Resource]:
         return list(self.cluster.get(f"/{api}/namespaces/{self.name}/{kind}?labelSelector={selector}")["items"])

@@ -1,4 +1,4 @@
-"""A secret that is mounted as Kubernetes does it, and its replacement as docs/security.md describes it."""
+"""A secret that is mounted as Kubernetes does it, and its replacement as docs/reference/security.md describes it."""
 
 import json
 

@@ -20,10 +20,15 @@ def example() -> Image:
 
 
 def gunicorn(directory: Path) -> Image:
-    """Unlike in the example, a worker hosts the node."""
-    command = [word for word in example().command if word != "--preload"] + ["--workers=2", "--threads=4"]
+    command = [*example().command, "--workers=2", "--threads=4"]
     *_, limit = (word.partition("=")[2] for word in command if word.startswith("--graceful-timeout="))
     return Image(command, kills_workers_after=int(limit))
+
+
+def gunicorn_without_preload(directory: Path) -> Image:
+    """Unlike in the example, a worker hosts the node."""
+    image = gunicorn(directory)
+    return Image([word for word in image.command if word != "--preload"], kills_workers_after=image.kills_workers_after)
 
 
 def uvicorn(directory: Path) -> Image:

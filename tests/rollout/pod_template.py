@@ -57,6 +57,8 @@ class Template:
         for variable in self.container["env"]:
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], value)
+        if "LOCATION" in values:  # its name in the manifest of 0.4.0
+            values["STORE_URL"] = values.pop("LOCATION")
         values["STORE_URL"] += "&disk_reserve=0"  # dozens of pods share one disk
         values["STORE_URL"] += f"&listen={host}:{self.ports['grpc']}&http_listen={host}:{self.ports['http']}"
         # The archive would hide a loss in a drain.

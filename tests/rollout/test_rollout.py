@@ -316,7 +316,11 @@ def test_bulk_data_with_clean_exits_and_crashes(tmp_path, cpu):
 
 
 @pytest.mark.parametrize(
-    ("host", "stop"), [*product(["spring", "celery", "uvicorn", "gunicorn"], ["sigterm", "hook"]), ("shell", "hook")]
+    ("host", "stop"),
+    [
+        *product(["spring", "celery", "uvicorn", "gunicorn", "gunicorn_without_preload"], ["sigterm", "hook"]),
+        ("shell", "hook"),
+    ],
 )
 def test_a_busy_service(host, stop, tmp_path, cpu):
     with cpu():

@@ -134,11 +134,11 @@ fn render(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> St
     let mut text: String =
         fields.iter().map(|(name, value)| format!("{name:<20}{value}\n")).collect();
     if !status.stuck.is_empty() {
-        text.push_str("\nThere is no quorum. Start the stopped nodes; if their data is lost, see docs/recovery.md.\n");
-        text.push_str("If they were ephemeral and there is an archive, keep the others running and run `distkv recover`.\n");
+        text.push_str("\nThere is no quorum. Start or reconnect the missing nodes; if they are gone for good, see docs/recovery.md#lost-quorum.\n");
+        text.push_str("If they are gone for good and the service has an archive, keep the others running and run `distkv recover`.\n");
     } else if status.metadata_leader.is_none() {
         text.push_str(
-            "\nThe metadata group has no leader. If this persists, see docs/recovery.md.\n",
+            "\nThe metadata group has no leader. If this persists, see docs/recovery.md#lost-quorum.\n",
         );
     }
     if let Some(ring) = ring.filter(|ring| !ring.moves.is_empty()) {

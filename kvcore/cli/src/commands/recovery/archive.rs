@@ -16,7 +16,7 @@ pub enum Archive {
     ///
     /// A new cluster refuses any other location, so that a mistyped one is never taken for an empty archive. The command
     /// checks that the store supports conditional writes, listing and deletes, and only warns if deletes are refused.
-    /// Repeating it is harmless. Do not run it at each start of an instance, where it would also accept a wrong location.
+    /// Repeating it changes no data. Do not run it in each deploy or at each start of an instance, where it would also accept a wrong location.
     Create {
         /// s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a directory; the bucket, or the directory above, must exist
         #[arg(value_parser = path::parser())]

@@ -344,7 +344,7 @@ impl AsyncClient {
         }
         let warning = format!(
             "keys are restored without {name}, so its groups may span partitions \
-             and batches within them may not be atomic; see docs/reference/keys.md for moving keys into groups. The rule was refused: {error}"
+             and batches within them may not be atomic; see docs/reference/keys.md#moving-existing-data-into-groups. The rule was refused: {error}"
         );
         off_runtime(move || warn_of_usage(&warning)).await;
         Ok(())

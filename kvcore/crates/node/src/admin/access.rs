@@ -65,7 +65,7 @@ pub(crate) fn check_current(cluster: &ClusterView) -> Result<()> {
     }
     Err(Error::new(
         Kind::Unavailable,
-        "the node cannot confirm the access policy with a metadata quorum; run `distkv health` as root",
+        "the node cannot confirm the access policy with a metadata quorum; run `distkv health` with the cluster's secret or root's certificate",
     ))
 }
 

@@ -228,7 +228,7 @@ pub(crate) async fn check(
         problems.push(format!("node {} at {} {problem}", member.node, member.address));
     }
     if pongs.values().any(|pong| pong.sees_other_cluster) {
-        problems.push("a name in join also leads to another cluster; stop the nodes of one, or correct the name".into());
+        problems.push("a name in join or peers also leads to another cluster; stop the nodes of one, or correct the name".into());
     }
     let copies = copies::check(&state, &pongs);
     problems.extend(copies.problems);

@@ -155,7 +155,7 @@ fn describe(risks: &Risks) -> Vec<String> {
         found.push("has refused requests in the last minute because of a quota; `distkv top` names the user or prefix; reduce the use or raise the quota".into());
     }
     if risks.metadata_corrupt {
-        found.push("has corrupt metadata on disk, so it cannot start again; take a backup, then restart it with --rebuild (docs/recovery.md#corrupt-node)".into());
+        found.push("has corrupt metadata on disk, so it cannot start again; take a backup, then restart it with --rebuild, or replace it if it is an instance of a service (docs/recovery.md#corrupt-node)".into());
     }
     if !risks.restarted_tasks.is_empty() {
         found.push(format!(

@@ -192,7 +192,7 @@ impl Joiner<'_> {
                         .because(blocker));
                 }
                 let kind = if may_pass { blocker.kind() } else { Kind::Unavailable };
-                let message = "timed out joining a cluster; check the join addresses and that those nodes are running";
+                let message = "timed out joining a cluster; check the addresses in join or peers, and that those nodes are running";
                 return Err(Error::new(kind, message)
                     .with("join", config.join.join(","))
                     .with("start_timeout_ms", config.start_timeout.as_millis())
@@ -220,7 +220,7 @@ impl Joiner<'_> {
                 {
                     return Err(Error::new(
                         Kind::WrongCluster,
-                        "the data directory belongs to another cluster than the join address; check data_dir and join",
+                        "the data directory belongs to another cluster than an address in join or peers; check data_dir and that address",
                     )
                     .with("address", address)
                     .with("theirs", theirs)
@@ -273,7 +273,7 @@ impl Joiner<'_> {
                 Some(ip) => format!("{} ({ip})", contact.address),
                 None => contact.address.clone(),
             });
-            let message = "bootstrap needs every node in join, because one that is down may hold data; start the missing ones, or if they hold none, delete those instances or remove their addresses";
+            let message = "bootstrap needs every node in join or peers, because one that is down may hold data; start the missing ones, or if they hold none, delete those instances or remove their addresses";
             return Err(Error::new(cause.kind(), message)
                 .with("bootstrap_expect", expected)
                 .with("missing", missing.join(","))
@@ -284,7 +284,7 @@ impl Joiner<'_> {
             && !has_ended
             && let Some(unlisted) = awaited.find(|address| !config.join.contains(address))
         {
-            let message = "another node's join has an address that does not answer; start that node, and list every node in each join";
+            let message = "another node's join or peers has an address that does not answer; start that node, and list every node on each of them";
             return Err(Error::new(Kind::Unavailable, message).with("missing", unlisted));
         }
         let others = responses(contacts).filter(|other| other.node != self.node);
@@ -302,7 +302,7 @@ impl Joiner<'_> {
             Some(_) if enough && agreed => Ok(()),
             Some(_) if enough && !shared_name => Err(Error::new(
                 Kind::Unavailable,
-                "the nodes in join have not found the same nodes as this one; list every node in each join",
+                "the nodes in join or peers have not found the same nodes as this one; list every node on each of them",
             )),
             Some(expected) if config.join.iter().any(|entry| is_dns_name(entry)) => Err(Error::new(
                 Kind::Unavailable,
@@ -310,7 +310,7 @@ impl Joiner<'_> {
             )
             .with("nodes", nodes.len())
             .with("bootstrap_expect", expected)),
-            Some(expected) => Err(Error::invalid_argument("join lists fewer nodes than expected; add the others",
+            Some(expected) => Err(Error::invalid_argument("join or peers lists fewer nodes than expected; add the others",
             )
             .with("nodes", nodes.len())
             .with("bootstrap_expect", expected)),
@@ -336,7 +336,7 @@ impl Joiner<'_> {
             Kind::InvalidArgument
         };
         let message =
-            "with an archive, join must also lead to the node itself; list every instance";
+            "with an archive, join or peers must also lead to the node itself; list every instance";
         Err(Error::new(kind, message).with("address", self.address))
     }
 

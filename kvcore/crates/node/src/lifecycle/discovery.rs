@@ -216,7 +216,7 @@ pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeConfig
         {
             tracing::error!(
                 address = other.address,
-                "a name in join also leads to another cluster, which shares no data with this one"
+                "a name in join or peers also leads to another cluster, which shares no data with this one"
             );
         }
         for found in responses {

@@ -83,11 +83,11 @@ pub(super) fn exclude(
         let one_named = own != Some(*id) && named != found.is_named();
         if let Err(error) = found.check_name(pool) {
             if !(listed && found.is_stale()) {
-                let message = "join leads to a cluster with another name, which a new cluster could replace; use its name, or remove its addresses from join and DNS";
+                let message = "join or peers leads to a cluster with another name, which a new cluster could replace; use its name, or remove its addresses from that setting and DNS";
                 obstacle = Some(Error::new(Kind::WrongCluster, message).because(error));
             }
         } else if one_named && own.is_none() && lists_service && found.is_minority() {
-            let message = "the name in join lists less than half of a cluster, and only one side has a cluster_name; remove the stale record, or list every node";
+            let message = "the name in join or peers lists less than half of a cluster, and only one side has a cluster_name; remove the stale record, or list every node";
             let addresses = found.nodes.values().map(|probed| &probed.address).join(",");
             obstacle = Some(Error::new(Kind::Unavailable, message).with("address", addresses));
         } else if !(one_named && (matched || (own_found && found.is_stale()))) {

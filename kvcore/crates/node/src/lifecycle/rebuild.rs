@@ -97,7 +97,7 @@ impl Rebuild {
         match error.kind() {
             Kind::Corruption if options.rebuild && !self.peers.is_empty() => Ok(Rebuild { cause: Cause::Corrupt(error), ..self }),
             Kind::Corruption if options.rebuild => Err(error.with("remedy", "rebuild also needs the addresses of other members in join (--join)")),
-            Kind::Corruption => Err(error.with("remedy", "if the other nodes have a quorum, start this one with rebuild and join (--rebuild --join ADDRESS); otherwise see docs/recovery.md")),
+            Kind::Corruption => Err(error.with("remedy", "if the other nodes have a quorum, start this one with rebuild and join (--rebuild --join ADDRESS), or replace it if it is an instance of a service; otherwise keep its directory, and see docs/recovery.md#lost-quorum")),
             _ => Err(error),
         }
     }
@@ -160,7 +160,7 @@ impl Rebuild {
         joined.map_err(|error| {
             let message = match self.cause {
                 Cause::Removed { .. } => format!("{cause} and could not rejoin; start the other members and keep them running, or delete the data directory if that cluster is gone"),
-                Cause::Corrupt(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md"),
+                Cause::Corrupt(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md#lost-quorum"),
                 Cause::OldCopy => format!(
                     "the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
                      or accept the loss of later writes by stopping all nodes and deleting their {PEERS}"

@@ -62,7 +62,7 @@ async fn scrub_metadata(host: &Host, disk: &Disk, counters: &Counters, options: 
         Err(error) if is_corruption(&error) => {
             disk.corrupt_metadata.store(true, Ordering::Relaxed);
             counters.scrub_errors.fetch_add(1, Ordering::Relaxed);
-            tracing::error!(%error, "the scrub found corruption in the metadata, so this node cannot start again; take a backup, then rebuild the node; see docs/recovery.md");
+            tracing::error!(%error, "the scrub found corruption in the metadata, so this node cannot start again; take a backup, then rebuild the node; see docs/recovery.md#corrupt-node");
         }
         Err(error) => tracing::debug!(%error, "the scrub skipped the metadata"),
     }
@@ -117,7 +117,7 @@ pub(super) fn report(
         host.wake_reconciler();
     } else {
         // Stopping it would make the readable keys unavailable too.
-        tracing::error!(%partition, %error, "the scrub found corruption, and no quorum of other replicas can replace this one; see docs/recovery.md");
+        tracing::error!(%partition, %error, "the scrub found corruption, and no quorum of other replicas can replace this one; restore a backup (docs/reference/backups.md#scrub)");
     }
 }
 

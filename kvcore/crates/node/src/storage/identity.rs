@@ -108,7 +108,7 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
     let corrupt = || {
         Error::new(
             Kind::Corruption,
-            "the node's identity does not parse; if distkv did not create this file, move it or choose another directory",
+            "the node's identity does not parse; if distkv did not create this file, move it or choose another directory; if it is corrupt, see docs/reference/backups.md#replacing-and-rebuilding-a-node",
         )
     };
     // Parse the version alone first: a newer file may have unknown fields.

@@ -176,7 +176,7 @@ impl Storage {
             if !directory::is_directory(&path)? {
                 return Err(Error::new(
                     Kind::Corruption,
-                    "a required subdirectory is missing; delete the data directory to join as a new node",
+                    "a required subdirectory is missing; keep the data directory, and check that its volumes are mounted",
                 )
                 .with("missing", path.display()));
             }
@@ -186,7 +186,7 @@ impl Storage {
         if !wal::is_established(&log)? {
             return Err(Error::new(
                 Kind::Corruption,
-                "the data directory has lost its log; delete the directory to join as a new node",
+                "the data directory has lost its log; keep the directory, and check that its volumes are mounted",
             )
             .with("empty", log.display()));
         }

@@ -138,7 +138,7 @@ impl Revocations {
             let mut remembered = self.remembered.iter().filter(|list| list.is_signed_by(&ca));
             if !remembered.all(|old| installed.iter().any(|list| list.replaces(old))) {
                 let problem = "a CRL is missing or older than the one in use, or lacks its entries; \
-                               install the CA's latest, or see docs/reference/security.md if the one in use is wrong";
+                               install the CA's latest, or see docs/reference/security.md#missing-older-and-wrong-lists if the one in use is wrong";
                 return Err(invalid(path, problem));
             }
         }

@@ -215,7 +215,7 @@ impl NodeConfig {
                 "bootstrap_expect",
                 nodes,
                 format!(
-                    "at least 1 and at most {max} (this node and those in join); list every expected node in join"
+                    "at least 1 and at most {max} (this node and those in join or peers); list every expected node there"
                 ),
             ));
         }

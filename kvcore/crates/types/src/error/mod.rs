@@ -97,7 +97,7 @@ impl Error {
         Error::new(
             Kind::Unavailable,
             format!(
-                "{cause}; if this persists, check that most nodes are up, and see docs/recovery.md"
+                "{cause}; if this persists, check that most nodes are up, and see docs/recovery.md#lost-quorum"
             ),
         )
     }

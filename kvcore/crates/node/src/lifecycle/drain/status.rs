@@ -80,7 +80,7 @@ fn archive_obstacle(cluster: &ClusterView) -> String {
     match own.map(|(cause, _)| cause).or_else(reported) {
         Some(cause) => format!("the archive fails: {cause}"),
         None if !cluster.metadata.group().has_working_leader() => NO_QUORUM.into(),
-        None => "it is writing the data to the archive; raise drain_timeout if that takes too long"
+        None => "it is writing the data to the archive; raise drain_timeout and the grace period if that takes too long"
             .into(),
     }
 }
@@ -112,7 +112,10 @@ fn obstacle(cluster: &ClusterView, absent: &Absent) -> String {
             .blocked()
             .first()
             .map(|blocked| format!(". The planner reports: {}", blocked.reason));
-        format!("{cause}, or raise drain_timeout{}", reason.unwrap_or_default())
+        format!(
+            "{cause}, or raise drain_timeout and the grace period{}",
+            reason.unwrap_or_default()
+        )
     }
 }
 

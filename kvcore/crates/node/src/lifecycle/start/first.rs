@@ -52,7 +52,7 @@ impl Startup {
         if self.identity_loaded || storage.is_empty()? {
             return Ok(());
         }
-        let message = "the data directory has lost its identity file; delete the directory to join as a new node";
+        let message = "the data directory has lost its identity file; if the other nodes have a quorum, move the directory aside to join as a new node (docs/recovery.md#lost-disk); otherwise keep it";
         Err(Error::new(Kind::Corruption, message))
     }
 

@@ -83,8 +83,8 @@ async fn probe(service: &KvService, replica: &Arc<Replica>, rule: Colocation) ->
     let (view, _) = replica.read_view_for_page(&span, Consistency::Linearizable.into()).await?;
     if !service.host.reads.scans.read(move || view.page(&span)).await?.0.is_empty() {
         return Err(rule.invalid(match rule == Colocation::QUEUES {
-            true => "queues need this prefix, and it has keys already; move or delete them, as docs/reference/queues.md describes",
-            false => "the prefix has keys already; declare a new prefix and copy them there, as docs/reference/keys.md describes",
+            true => "queues need this prefix, and it has keys already; move or delete them (docs/reference/keys.md#moving-existing-data-into-groups)",
+            false => "the prefix has keys already; declare a new prefix and copy them there (docs/reference/keys.md#moving-existing-data-into-groups)",
         }));
     }
     Ok(Outcome::Found(true))
