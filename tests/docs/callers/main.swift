@@ -38,6 +38,8 @@ follower.cancel()
 
 let advertiser = Task { try await advertise("here", in: db) }
 try await waitUntil("workers/a", is: "here", in: db)
+let addresses = try await listWorkers(db)
+precondition(addresses == ["here"])
 advertiser.cancel()
 try await waitUntil("workers/a", is: nil, in: db)
 

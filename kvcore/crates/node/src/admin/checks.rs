@@ -237,15 +237,16 @@ pub(crate) async fn check(
     if !metadata_voters::expected(&state, &voting, &cluster.routable()).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
     }
-    problems.extend(list("under-replicated partitions", under_replicated(&state)));
+    problems
+        .extend(list(under_replicated(&state)).map(|names| format!("under-replicated: {names}")));
     let behind = state
         .table
         .iter()
         .filter(|(_, placed)| placed.replicas.iter().any(|replica| !current.contains(&replica.id)));
-    problems.extend(list(
-        "partitions with a replica that is down, behind or without a leader",
-        behind.map(|(id, _)| id),
-    ));
+    let behind = list(behind.map(|(id, _)| id));
+    problems.extend(
+        behind.map(|names| format!("a replica is down, behind or without a leader in {names}")),
+    );
     problems.extend(failure_domains::problems(&state, &voting));
     let mut warnings = risks::warnings(&state, &voting, &pongs);
     warnings.extend(

@@ -17,7 +17,7 @@ fn assert_one(cluster: &Cluster, words: &[&str]) {
 #[test]
 fn no_failure_tolerated_has_the_remedy_for_its_cause() {
     assert_eq!(warnings_of(&Cluster::new(3, &[1, 2, 3])), [""; 0]);
-    let all = "by the metadata group and partitions: 0;";
+    let all = "by the metadata group and partition 0;";
     assert_one(&Cluster::new(1, &[1]), &[all, "three nodes"]);
     assert_one(&Cluster::new(2, &[1, 2]), &[all, "three nodes"]);
     assert_one(&Cluster::new(3, &[1, 2, 3]).down(3), &[all, "stop no node"]);
@@ -25,7 +25,7 @@ fn no_failure_tolerated_has_the_remedy_for_its_cause() {
     assert_eq!(warnings_of(&Cluster::new(5, &[1, 2, 3, 4, 5]).down(5)), [""; 0]);
     let mut cluster = Cluster::new(3, &[1, 2]);
     cluster.state.config.replication_factor = 2;
-    assert_one(&cluster, &["by partitions: 0;", "--replication-factor 3"]);
+    assert_one(&cluster, &["by partition 0;", "--replication-factor 3"]);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn zone_is_reported_if_its_loss_breaks_a_quorum() {
     let uneven = zoned(&["a", "b", "c", "b"], &[1, 2, 3, 4]);
     assert_eq!(warnings_of(&uneven), [""; 0]);
     let problems = failure_domains::problems(&uneven.state, &uneven.voting);
-    assert!(problems[0].contains("\"b\" would leave no quorum for partitions: 0;"), "{problems:?}");
+    assert!(problems[0].contains("\"b\" would leave no quorum for partition 0;"), "{problems:?}");
     assert_one(&zoned(&["\x1b"; 3], &[1, 2, 3]), &["\"\\u{1b}\""]);
 }
 

@@ -43,7 +43,7 @@ pub(super) fn problems(
             (affected && !after.exist(&ids)) || stops_writes(&ids)
         })
     });
-    problems.extend(list("partitions that would have no quorum", lost));
+    problems.extend(list(lost).map(|names| format!("{names} would have no quorum")));
     if !problems.is_empty() {
         let closing = pongs.iter().filter(|(other, pong)| **other != node && pong.closing);
         problems.extend(closing.map(|(other, _)| format!("node {other} is shutting down")));

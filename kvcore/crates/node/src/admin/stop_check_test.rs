@@ -54,7 +54,7 @@ fn only_relay_must_stay_whichever_side_reports_the_cut() {
         assert_eq!(cluster.may_stop(), [1, 3]);
         let problems = cluster.problems(2);
         assert_eq!(problems[0], "the metadata group would have no quorum");
-        assert_eq!(problems[1], "partitions that would have no quorum: 0");
+        assert_eq!(problems[1], "partition 0 would have no quorum");
         assert!(problems[2].contains("repair the network"), "{problems:?}");
     }
 }
@@ -71,7 +71,7 @@ fn another_relay_counts_unless_it_is_closing() {
 #[test]
 fn a_node_without_a_replica_must_stay_if_a_quorum_depends_on_its_links() {
     let cluster = Cluster::new(6, &[4, 5, 6]).down(6).cut(&[(4, 5), (4, 2), (4, 3)]);
-    assert_eq!(cluster.problems(1)[0], "partitions that would have no quorum: 0");
+    assert_eq!(cluster.problems(1)[0], "partition 0 would have no quorum");
     assert_eq!(cluster.may_stop(), [2, 3, 6]);
 }
 

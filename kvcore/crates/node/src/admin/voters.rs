@@ -81,6 +81,6 @@ pub(super) fn is_meant_for_one_machine(state: &State) -> bool {
 
 pub(super) fn names(groups: &[&Voters]) -> String {
     let metadata = groups.iter().any(|group| group.partition.is_none());
-    let partitions = list("partitions", groups.iter().filter_map(|group| group.partition));
+    let partitions = list(groups.iter().filter_map(|group| group.partition));
     metadata.then(|| "the metadata group".to_owned()).into_iter().chain(partitions).join(" and ")
 }

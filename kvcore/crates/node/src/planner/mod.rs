@@ -147,7 +147,7 @@ pub(super) fn plan(snapshot: Snapshot, memory: &mut Memory) -> Plan {
         let warns = |partition| {
             reason.warns_after().is_some_and(|time| memory.blocked.at_least(partition, time))
         };
-        let partitions = list("partitions", steps.iter().filter_map(|(_, id)| *id));
+        let partitions = list(steps.iter().filter_map(|(_, id)| *id));
         let text =
             partitions.map_or_else(|| reason.to_string(), |list| format!("{reason} ({list})"));
         (reason, Blocked { reason: text, lasting: steps.into_iter().any(warns) })

@@ -69,14 +69,14 @@ impl Reason {
     }
 }
 
-/// Formats a labelled list of partitions; `None` if it is empty.
-pub(crate) fn list(
-    label: &str,
-    mut partitions: impl Iterator<Item = PartitionId>,
-) -> Option<String> {
-    let listed = partitions.by_ref().take(MAX_LISTED).join(", ");
-    match partitions.count() {
-        0 => (!listed.is_empty()).then(|| format!("{label}: {listed}")),
-        more => Some(format!("{label}: {listed}, and {more} more")),
+/// Names partitions by their numbers, as in "partition 0" or "partitions 2, 5"; `None` if there are none.
+pub(crate) fn list(mut partitions: impl Iterator<Item = PartitionId>) -> Option<String> {
+    let listed = Vec::from_iter(partitions.by_ref().take(MAX_LISTED));
+    let numbers = listed.iter().join(", ");
+    match (listed.len(), partitions.count()) {
+        (0, _) => None,
+        (1, _) => Some(format!("partition {numbers}")),
+        (_, 0) => Some(format!("partitions {numbers}")),
+        (_, more) => Some(format!("partitions {numbers}, and {more} more")),
     }
 }

@@ -12,6 +12,7 @@ use kvcore_rpc::message::{Commit, Restore};
 use kvcore_rpc::operation::{Needs, describe};
 use kvcore_state::metadata::{Rights, State};
 use kvcore_types::access::{BACKUP_ROLE, Permission, Principal, ROOT_USER};
+use kvcore_types::key_groups::QUEUES;
 use kvcore_types::transaction::Access;
 use kvcore_types::{Error, Kind, Result};
 
@@ -61,8 +62,12 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
             return Ok(());
         }
         // Omit the key: it may be secret, and denials are logged.
+        let subject = match key.starts_with(QUEUES) {
+            true => "the key, which is under _queues/NAME/",
+            false => "the key",
+        };
         let message = format!(
-            "no {wanted} permission on the key; an administrator can add it with `distkv role grant`"
+            "no {wanted} permission on {subject}; an administrator can add it with `distkv role grant`"
         );
         Err(Error::new(Kind::PermissionDenied, message))
     };

@@ -126,7 +126,7 @@ fn with_holdings(core: &Core, cause: &str) -> String {
     let hosted =
         state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, cluster.node).is_some());
     let vote = cluster.metadata.group().votes().then(|| "a metadata vote".to_owned());
-    let held = list("partitions", hosted).into_iter().chain(vote).join(" and ");
+    let held = list(hosted).into_iter().chain(vote).join(" and ");
     match core.disk.storage.directory() {
         _ if held.is_empty() => cause.to_owned(),
         Some(dir) => {
