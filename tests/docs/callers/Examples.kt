@@ -40,6 +40,7 @@ private suspend fun checkTasks(db: Client) = coroutineScope {
 
     val advertiser = launch { advertise(db, "here") }
     waitUntil { db.getString("workers/a") == "here" }
+    check(listWorkers(db) == listOf("here"))
     advertiser.cancelAndJoin()
     check(db.get("workers/a") == null)
 
