@@ -41,7 +41,7 @@ fn zone_is_reported_if_its_loss_breaks_a_quorum() {
     assert_eq!(warnings_of(&zoned(&["a", "b", "c"], &[1, 2, 3])), [""; 0]);
     assert_eq!(warnings_of(&zoned(&["a", "", ""], &[1, 2, 3])), [""; 0]);
     assert_eq!(warnings_of(&zoned(&["a", "b", "c", "a", "b"], &[1, 2, 3, 4, 5])), [""; 0]);
-    assert_one(&zoned(&["a", "b", "a"], &[1, 2, 3]), &["\"a\"", "metadata group and partitions"]);
+    assert_one(&zoned(&["a", "b", "a"], &[1, 2, 3]), &["\"a\"", "metadata group and partition 0"]);
     // With three zones it is a problem instead.
     let uneven = zoned(&["a", "b", "c", "b"], &[1, 2, 3, 4]);
     assert_eq!(warnings_of(&uneven), [""; 0]);
