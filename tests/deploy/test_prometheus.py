@@ -14,7 +14,9 @@ from processes import run, spawn, wait_until
 @pytest.fixture
 def prometheus(cluster, examples, http_endpoint, tmp_path):
     """Starts the cluster and Prometheus. Yields a function that calls the Prometheus API."""
-    cluster.start("--cluster-name=shop", f"--archive={tmp_path / 'archive'}")
+    archive = tmp_path / "archive"
+    run(cluster.nodes[0].binary, "archive", "create", archive, "--cluster-name=shop")
+    cluster.start("--cluster-name=shop", f"--archive={archive}")
     config = yaml.safe_load((examples / "prometheus.yml").read_text())
     config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
     config["rule_files"] = [str(examples / name) for name in config["rule_files"]]
