@@ -14,7 +14,16 @@ from itertools import cycle, pairwise
 
 import distkv
 import pytest
-from processes import spawn, wait_until
+from processes import require, run, spawn, wait_until
+
+SLOW_SYNCS = """
+#include <sys/syscall.h>
+#include <unistd.h>
+int fdatasync(int fd) {
+    if (access(SWITCH, F_OK) == 0) usleep(150000);
+    return syscall(SYS_fdatasync, fd);
+}
+"""
 
 
 def any_report(site, *arguments):
@@ -284,6 +293,38 @@ def test_reports_are_complete_during_leadership_transfers(site):
         return len(complete) >= 20 and len(transfers) >= 12
 
     with repeating(transfer):
+        wait_until(check_a_report, "reports and transfers")
+
+
+def test_a_new_leader_reports_only_after_it_has_applied_the_log(site):
+    require("cc")
+    library, switch = site.directory / "slow_syncs.so", site.directory / "slow"
+    run("cc", "-xc", "-shared", "-fPIC", f'-DSWITCH="{switch}"', "-o", library, "-", stdin=SLOW_SYNCS)
+    for _ in range(3):
+        site.add_node(env={"LD_PRELOAD": str(library)})
+    site.cli("health", "--wait=120")
+    db = site.connect()
+    lease = site.enter_context(db.lease(3600))
+    partitions, targets = cycle(range(4)), cycle(member.id for member in db.members())
+    written, complete = [], []
+    # A slow sync prolongs the time from an election to the first entry that the new leader applies.
+    switch.touch()
+
+    def write_and_transfer():
+        pairs = {f"workers/{len(written) + n}": "" for n in range(8)}
+        db.put_many(pairs, lease=lease, by_partition=True)
+        written.extend(pairs)
+        with suppress(distkv.TimeoutError, distkv.UnavailableError):
+            db.transfer(next(partitions), next(targets), timeout=5)
+
+    def check_a_report():
+        acknowledged, report = len(written), any_report(site, "leases")
+        if not report["partial"]:
+            assert report["leases"][0]["keys"] >= acknowledged
+            complete.append(report)
+        return len(complete) >= 20 and acknowledged >= 200
+
+    with repeating(write_and_transfer):
         wait_until(check_a_report, "reports and transfers")
 
 

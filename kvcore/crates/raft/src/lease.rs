@@ -159,6 +159,11 @@ impl Lease {
         Some(self.state.read().applied?.index)
     }
 
+    /// The term of the last applied entry.
+    pub(super) fn applied_term(&self) -> Option<u64> {
+        Some(self.state.read().applied?.term)
+    }
+
     /// Records the commit index and the latest membership index of a message, before it is sent.
     pub(super) fn record_sent(&self, term: u64, committed: Option<u64>, membership: Option<u64>) {
         self.update_sent(term, |summary| {

@@ -26,11 +26,11 @@ const PAUSE_FACTOR: u32 = 20;
 /// How often the members' sizes are summed.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// The local leaders of the current partitions.
+/// The local leaders of the current partitions, except new ones that may not have applied all acknowledged writes.
 pub(crate) fn leaders(cluster: &ClusterView, host: &Host) -> Vec<Arc<Replica>> {
     let state = cluster.state();
     let replicas = state.table.iter().filter_map(|(partition, _)| host.replica(partition));
-    replicas.filter(|replica| replica.group().leads()).collect()
+    replicas.filter(|replica| replica.group().leads_with_current_state()).collect()
 }
 
 /// Measures a prefix in these replicas. With a separator it is for an operator, who gets a larger budget and a flush.
