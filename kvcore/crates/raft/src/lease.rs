@@ -159,9 +159,8 @@ impl Lease {
         Some(self.state.read().applied?.index)
     }
 
-    /// The term of the last applied entry.
-    pub(super) fn applied_term(&self) -> Option<u64> {
-        Some(self.state.read().applied?.term)
+    pub(super) fn has_applied_in(&self, term: u64) -> bool {
+        self.state.read().has_applied_in(term)
     }
 
     /// Records the commit index and the latest membership index of a message, before it is sent.
@@ -275,11 +274,16 @@ impl Lease {
 }
 
 impl LeaseState {
+    /// Whether the last applied entry is of that term.
+    fn has_applied_in(&self, term: u64) -> bool {
+        self.applied.is_some_and(|applied| applied.term == term)
+    }
+
     /// The conditions of a read other than a quorum's confirmation: the term's first entry is applied, and neither a
     /// leadership transfer nor an unpublished membership was sent.
     fn established(&self, leader: Published<'_>) -> Option<ValidLease> {
         let summary = self.sent_by(leader)?;
-        let started = self.applied.is_some_and(|applied| applied.term == leader.term);
+        let started = self.has_applied_in(leader.term);
         (started && !summary.transferring && summary.membership_index <= leader.membership_index)
             .then_some(ValidLease { term: leader.term, index: summary.committed })
     }

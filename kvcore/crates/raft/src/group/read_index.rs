@@ -69,7 +69,7 @@ impl Group {
     /// Whether this replica leads and has applied an entry of its term. Until then, its state may lack writes that
     /// earlier leaders acknowledged. Needs no quorum, so it is not enough for a linearizable read.
     pub fn leads_with_current_state(&self) -> bool {
-        self.leads_in().is_some_and(|term| self.lease.applied_term() == Some(term))
+        self.leads_in().is_some_and(|term| self.lease.has_applied_in(term))
     }
 
     /// Whether this replica has applied the entry at that index.
