@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use kvcore::api::{Bytes, CallOptions, Client, Consistency, Error, Node, Result};
 
-use super::{call_on, routed_client};
+use super::routed_client;
 use crate::clients::with_timeout;
-use crate::machine::{self, HostId};
+use crate::machine::{self, HostId, call_on};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// For the reads to reach the paused leader.

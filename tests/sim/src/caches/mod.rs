@@ -12,7 +12,7 @@ pub mod targeted;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, OnceLock, mpsc};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::{connect, sleep_if_idle, with_timeout};
-use crate::machine::{self, HostId};
+use crate::machine;
 use crate::nodes::{PLAIN_PARTITION, key_in};
 
 /// The workload uses the partitions before the plain one.
@@ -145,13 +145,6 @@ fn routed_client(node: &Node) -> Option<Client> {
     return node.routed_client().ok();
     #[cfg(not(feature = "machine"))]
     node.client().ok()
-}
-
-/// Makes a call on a node's host, whose clock a reader of its cache needs.
-fn call_on<T: Send + 'static>(host: HostId, call: impl FnOnce() -> T + Send + 'static) -> T {
-    let (sender, result) = mpsc::channel();
-    machine::spawn_on(host, move || sender.send(call()).unwrap_or(()));
-    result.recv().unwrap()
 }
 
 fn options() -> CallOptions {

@@ -11,9 +11,9 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::{Caches, GROUPED, History, ROOTS, SHARED, TTL, call_on, deposed, old_worker, options};
+use super::{Caches, GROUPED, History, ROOTS, SHARED, TTL, deposed, old_worker, options};
 use crate::clients::connect;
-use crate::machine::{self, HostId, Link};
+use crate::machine::{self, HostId, Link, call_on};
 use crate::nodes::{NodeSlot, address, key_in};
 use crate::scenario::{RECOVERY_TIMEOUT, cluster_healthy, wait, wait_until};
 

@@ -1,6 +1,7 @@
 //! Faults of simulated hosts and of the links between them.
 
 use std::ops::Range;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -86,6 +87,13 @@ pub fn spawn_on(host: HostId, action: impl FnOnce() + Send + 'static) {
     let thread = std::thread::spawn(action);
     with(|machine| machine.threads.move_to(current, own_host));
     drop(thread);
+}
+
+/// Makes a call in a thread of `host`, so that it uses that host's clocks. The host must stay up.
+pub fn call_on<T: Send + 'static>(host: HostId, call: impl FnOnce() -> T + Send + 'static) -> T {
+    let (sender, result) = mpsc::channel();
+    spawn_on(host, move || sender.send(call()).unwrap_or(()));
+    result.recv().unwrap()
 }
 
 /// Runs `action` in a thread of `host`, and waits until it returns or the host is killed.

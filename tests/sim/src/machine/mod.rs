@@ -42,9 +42,9 @@ use threads::Threads;
 pub use calls::{begin, disable_aslr, exit, reexec_deterministically, set_logging};
 pub use disk::Faults;
 pub use host::{
-    DRIFT, copy_disk, cut_power, delay_link, flip_bit, heal, heal_disk, heal_links, kill, link,
-    pause, restore_disk, resume, run_on, set_faults, set_free_space, set_wall_clock, spawn_on,
-    wipe,
+    DRIFT, call_on, copy_disk, cut_power, delay_link, flip_bit, heal, heal_disk, heal_links, kill,
+    link, pause, restore_disk, resume, run_on, set_faults, set_free_space, set_wall_clock,
+    spawn_on, wipe,
 };
 pub use network::{Link, host_at};
 pub use sockets::block_on_socket;

@@ -4,6 +4,7 @@
 //! They get a cluster of their own, whose zones and replication factor are known to survive each of them. The
 //! [`targeted`] faults use it afterwards.
 
+mod isolated_leader;
 mod slow_disks;
 mod targeted;
 
@@ -62,6 +63,7 @@ pub fn check(seed: u64) -> Result<(), String> {
     cluster.advance_wall_clocks()?;
     cluster.retry_across_split()?;
     crate::wrong_clocks::check(seed, &cluster.slots)?;
+    cluster.read_at_isolated_leader()?;
     cluster.client.close();
     cluster.slots.iter_mut().for_each(NodeSlot::wipe);
     Ok(())
